@@ -50,12 +50,14 @@ runs:
       env:
         COMMAND: ${{ inputs.command }}
         LOAD_TERRAFORM: ${{ inputs.load-terraform }}
+        EVENT_ACTION: ${{ github.event.action }}
         USES_CACHE: ${{ inputs.cache }}
         MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
       run: |
+        # A plan needs the merge commit, and 21 commits of the target branch to recognize a revert.
         # Apply and drift need the tip of the branch, also when an old job is run again.
         case "${COMMAND:-$GITHUB_EVENT_NAME}" in
-          plan | pull_request* | merge_group) command=plan depth=2 ref= ;;
+          plan | pull_request* | merge_group) command=plan depth=22 ref= ;;
           apply | push | issue_comment) command=apply depth=0 ref=$GITHUB_REF ;;
           drift | schedule) command=drift depth=1 ref=$GITHUB_REF ;;
           *)
@@ -66,6 +68,8 @@ runs:
         if [ -n "${GITEA_ACTIONS:-}" ] && [ "$command" = plan ]; then depth=0; fi
         # So does a merge group, which can contain several pull requests.
         if [ "${GITHUB_EVENT_NAME:-}" = merge_group ]; then depth=0; fi
+        # And an edit, after which the merge commit may still have the old target branch.
+        if [ "$command ${EVENT_ACTION:-}" = "plan edited" ]; then depth=0; fi
         # actions/checkout would delete the files of earlier steps.
         if [ -n "$(ls -A)" ]; then checkout=false; else checkout=true; fi
         # An apply has the credentials that write, so it trusts no cache.
@@ -166,14 +170,16 @@ runs:
       working-directory: ${{ inputs.working-directory }}
       env:
         DEPTH: ${{ steps.job.outputs.depth }}
+        GIT_TERMINAL_PROMPT: "0"
       run: |
+        if [ "$(git rev-parse --is-shallow-repository)" = false ]; then exit 0; fi
         if [ "$DEPTH" = 0 ]; then
-          [ "$(git rev-parse --is-shallow-repository)" = false ] ||
-            git fetch --quiet --no-tags --unshallow origin "$(git rev-parse HEAD)" \
-              ${GITHUB_BASE_REF:+"+refs/heads/$GITHUB_BASE_REF:refs/remotes/origin/$GITHUB_BASE_REF"}
-        else
-          git rev-parse --quiet --verify HEAD^ > /dev/null ||
-            git fetch --quiet --no-tags --depth=2 origin "$(git rev-parse HEAD)"
+          git fetch --quiet --no-tags --unshallow origin "$(git rev-parse HEAD)" \
+            ${GITHUB_BASE_REF:+"+refs/heads/$GITHUB_BASE_REF:refs/remotes/origin/$GITHUB_BASE_REF"}
+        elif [ "$(git rev-list --first-parent --count HEAD --)" -lt "$DEPTH" ]; then
+          # The clone may have no credentials. Then the base is enough for all plans but a revert's.
+          git fetch --quiet --no-tags --depth="$DEPTH" origin "$(git rev-parse HEAD)" ||
+            git rev-parse --quiet --verify HEAD^ > /dev/null
         fi || {
           echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: $DEPTH"
           exit 1

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from foretell.report.markdown.next_steps import NEXT
 from tests.canary import assert_absent
 from tests.ci_jobs import Branches
 from tests.database_dump import dump_database
@@ -98,10 +99,15 @@ async def plan_in_both(
     pipeline = await shop.plan_pull_request(branches)
     async with serve_shop(shop, database) as server:
         answer = await server.plan(branches, policies)
-    # The first line is a hidden marker, which names the writer.
-    assert answer.comment.partition("\n")[2] == pipeline.comment.partition("\n")[2]
+    assert _get_common_text(answer.comment) == _get_common_text(pipeline.comment)
+    assert (NEXT in answer.comment) == (NEXT in pipeline.comment) == (pipeline.risk == "blocked")
     assert _describe(answer) == _describe(pipeline)
     return replace(pipeline, log=pipeline.log + answer.text + dump_database(database))
+
+
+def _get_common_text(comment: str) -> str:
+    """Leave out the hidden marker, which names the writer, and the steps, which differ."""
+    return re.sub(rf"(?s){re.escape(NEXT)}.*?(?=<details>|<sub>)", "", comment.partition("\n")[2])
 
 
 def _describe(run: Run) -> dict[str, Any]:

@@ -227,7 +227,7 @@ def _start_argo_cd() -> Iterator[ArgoCd]:
 @pytest.fixture(scope="session")
 def gitea() -> Iterator[Gitea]:
     """Start a real Gitea for this session. Each test creates its own repository."""
-    with start_gitea(_find("gitea", None)) as started:
+    with start_gitea(_find("gitea", None), _find("act", None)) as started:
         yield started
 
 

@@ -6,13 +6,12 @@
     job.run_action()
     [comment] = pull.list_comments()
 
-The tests take the place of the runner. They get each job's token and event from Gitea.
+The tests get each job's token and event from Gitea, and run the action with act.
 """
 
 import json
 import os
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
@@ -26,8 +25,9 @@ import httpx
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.real.action_runner import ACTION, read_documented_workflow, run_steps
+from tests.real.act import Runner, make_workflow
 from tests.real.processes import Processes, find_free_ports, is_listening
+from tests.real.workflows import ACTION_NAME, read_documented_workflow
 from tests.waiting import TIMEOUT
 
 OWNER = "alice"
@@ -74,9 +74,10 @@ _VARIABLES = ("api_url", "base_ref", "event_name", "ref", "repository", "run_id"
 class Gitea:
     """A running server with the accounts `OWNER`, `VISITOR` and `REVIEWER`."""
 
-    def __init__(self, http: httpx.Client, processes: Processes) -> None:
+    def __init__(self, http: httpx.Client, processes: Processes, act: Path) -> None:
         self.url = str(http.base_url).rstrip("/")
         self.processes = processes
+        self.act = act
         self._http = http
         self._repository_numbers = count(1)
         for user in (OWNER, VISITOR, REVIEWER):  # the first account is the administrator
@@ -184,7 +185,7 @@ class GiteaRepository:
 
         self.gitea.processes.wait_until("gitea", fetch_task)
         task = response["task"]
-        return GiteaJob(task["context"], self._folder / f"job-{task['id']}")
+        return GiteaJob(task["context"], self._folder / f"job-{task['id']}", self.gitea.act)
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,12 +224,12 @@ class GiteaPullRequest:
 class GiteaJob:
     """A job. `context` is the workflow's context `github`, as Gitea sent it."""
 
-    def __init__(self, context: Mapping[str, Any], folder: Path) -> None:
+    def __init__(self, context: Mapping[str, Any], folder: Path, act: Path) -> None:
         self.context = context
+        self._act = act
         self._folder, self.checkout = folder, folder / "checkout"
         self.checkout.mkdir(parents=True)
         (folder / "event.json").write_text(json.dumps(context["event"]))
-        (folder / "foretell").symlink_to(sys.prefix)  # where the action installs Foretell
         self.variables = {f"GITHUB_{key.upper()}": context[key] for key in _VARIABLES} | {
             "FORETELL_VALIDATE_OBJECTS": "false",  # each job would download an API server
             "GITEA_ACTIONS": "true",
@@ -250,36 +251,16 @@ class GiteaJob:
         _run_git(self.checkout, "checkout", "--detach", "refs/pull" if ref else self.context["sha"])
 
     def run_action(self, **inputs: str) -> subprocess.CompletedProcess[str]:
-        """Run the steps of `action.yml` that need no other action. Return the last process."""
-        processes = []
+        """Run the action in a new workspace, which has a copy of what `check_out` has fetched.
 
-        def run_step(step: Mapping[str, Any]) -> dict[str, str]:
-            if "uses" in step:
-                self.check_out(step["with"]["fetch-depth"], step["with"]["ref"])
-                return {}
-            for process in processes:
-                process.check_returncode()
-            output = self._folder / "output"
-            output.write_text("")
-            processes.append(self._run_step(step))
-            return dict(line.split("=", 1) for line in output.read_text().splitlines())
-
-        choose, checkout, *_, fetch, run, _, _ = ACTION["runs"]["steps"]
-        context = {"github.token": self.context["token"], "github.ref_name": ""}
-        context["github.event.repository.default_branch"] = "main"
-        run_steps((choose, checkout, fetch, run), context, inputs, run_step)
-        return processes[-1]
-
-    def _run_step(self, step: Mapping[str, Any]) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],
-            cwd=self.checkout / step["working-directory"],
-            env=self.variables | step.get("env", {}),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT,
-        )
+        Call it again to model a re-run. `Runner.run_workflow` describes the result.
+        """
+        copy_checkout = {"shell": "bash", "run": f"cp -a '{self.checkout}/.' ."}
+        action = {"uses": ACTION_NAME, "with": inputs}
+        workflow = make_workflow(self.variables["GITHUB_EVENT_NAME"], [copy_checkout, action])
+        source = {"GITHUB_SHA": self.context["sha"], "ORIGIN_URL": self.context["repositoryUrl"]}
+        runner = Runner(self._act, self._folder)
+        return runner.run_workflow(workflow, source | self.variables, self.context["token"])
 
 
 def wait_for_next_second() -> None:
@@ -295,7 +276,7 @@ def _run_git(folder: Path, *arguments: str) -> str:
 
 
 @contextmanager
-def start_gitea(program: Path) -> Iterator[Gitea]:
+def start_gitea(program: Path, act: Path) -> Iterator[Gitea]:
     """Start a server on a free port, with its files in a temporary folder."""
     (port,) = find_free_ports(1)
     with tempfile.TemporaryDirectory(prefix="foretell-gitea-") as folder:
@@ -311,6 +292,6 @@ def start_gitea(program: Path) -> Iterator[Gitea]:
             processes.start("gitea", command, {"HOME": folder, "PATH": os.environ["PATH"]})
             processes.wait_until("gitea", lambda: is_listening(port))
             with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=TIMEOUT) as http:
-                yield Gitea(http, processes)
+                yield Gitea(http, processes, act)
         finally:
             processes.stop()

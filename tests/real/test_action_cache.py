@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import io
+import json
 import os
 import subprocess
 import sys
@@ -13,16 +14,32 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
-from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, serve
-from tests.real.action_runner import ACTION, PROJECT, RESTORE_SCRIPT, publish_chart
+from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, Server, serve
+from tests.real.act import STAND_INS
+from tests.real.workflows import ACTION, PROJECT
 from tests.services.github import FakeGithub, Fault, serve_github
 
 STEPS = {
     step.get("id") or step.get("uses", "").split("@")[0]: step for step in ACTION["runs"]["steps"]
 }
 MAIN, PULL = "refs/heads/main", "refs/pull/7/merge"
+
+
+def publish_chart(server: Server, name: str) -> dict[str, str]:
+    """Serve a chart `part`, and return the files of a chart in the folder `name` that needs it."""
+    package, text = io.BytesIO(), f"{{apiVersion: v2, name: part, version: 1.0.0}} # {name}"
+    with tarfile.open(fileobj=package, mode="w:gz") as archive:
+        member = tarfile.TarInfo("part/Chart.yaml")
+        member.size = len(text)
+        archive.addfile(member, io.BytesIO(text.encode()))
+    index = {"entries": {"part": [{"version": "1.0.0", "urls": ["part.tgz"]}]}}
+    server.pages |= {"/index.yaml": json.dumps(index).encode(), "/part.tgz": package.getvalue()}
+    dependency = {"name": "part", "version": "1.0.0", "repository": server.url}
+    chart = {"apiVersion": "v2", "name": name, "version": "1.0.0", "dependencies": [dependency]}
+    return {f"{name}/Chart.yaml": yaml.safe_dump(chart), f"{name}/templates/NOTES.txt": ""}
 
 
 @dataclass
@@ -99,7 +116,8 @@ async def test_a_job_goes_on_if_the_caches_cannot_be_listed(job: Job, status: in
 
 
 async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
-    victim, forged = job.folder / "victim", job.folder / "forged.tgz"
+    victim, forged = job.folder / "victim", job.folder / "caches/forged"
+    forged.parent.mkdir()
     victim.write_text("intact")
     members = {
         "link": (tarfile.SYMTYPE, job.folder / "foretell.tar"),
@@ -114,7 +132,9 @@ async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
             member.size = 6 if member.isfile() else 0
             archive.addfile(member, io.BytesIO(b"forged"))
     options = STEPS["actions/cache/restore"]["env"]
-    await job.run("bash", "-ec", RESTORE_SCRIPT, entry=str(forged), **options)
+    restore = yaml.safe_load((STAND_INS / "actions/cache/restore/action.yml").read_text())
+    script = restore["runs"]["steps"][0]["run"]
+    await job.run("bash", "-ec", script, HOME=str(job.folder), KEY=forged.name, **options)
     assert await job.run("unpack", KEY=f"foretell-x-{hashlib.sha256().hexdigest()}") == {}
     assert victim.read_text() == "intact"
     assert not (job.folder / "foretell").exists()

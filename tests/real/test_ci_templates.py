@@ -1,11 +1,10 @@
 """The GitHub Action and the GitLab component plan a chart on a clean system."""
 
 import asyncio
+import json
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,8 +21,10 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.integration.kubernetes.helm.test_pull import serve
-from tests.real.action_runner import HOME, Runner, publish_chart
+from tests.real.act import DebianRunner, Runner
 from tests.real.image import Image
+from tests.real.test_action_cache import MAIN, publish_chart
+from tests.real.workflows import read_documented_workflow
 from tests.services.github import serve_github
 from tests.services.gitlab import FakeGitlab
 from tests.waiting import TIMEOUT
@@ -69,42 +70,49 @@ def runner(debian_root: Path, real_program, tmp_path: Path) -> Iterator[Runner]:
     # Writing and deleting a whole system is slow on a disk.
     subprocess.run(["mount", "--types", "tmpfs", "tmpfs", tmp_path], check=True)
     try:
-        runner = Runner(debian_root, tmp_path / "system")
+        runner = DebianRunner(real_program("act"), tmp_path, debian_root)
         # GitHub's Ubuntu runners have helm.
-        Path(shutil.copy(real_program("helm3"), runner.root / "usr/local/bin")).chmod(0o755)
+        runner.install_program(real_program("helm3"))
         yield runner
     finally:
         subprocess.run(["umount", "--lazy", tmp_path], check=True)
 
 
 async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
-    runner: Runner, capfd
+    runner: Runner,
 ) -> None:
     with serve() as charts:
         files = {**publish_chart(charts, "web"), "with rules.yaml": INVENTORY + POLICY}
         branches = make_pull_request(runner.home / "origin", files)
-        write_event(runner.home / "event.json", branches.head)
+        event = runner.home / "event.json"
         github = make_github(branches.head)
-        run_job = partial(runner.run_job, command="plan", file="with rules.yaml")
+        workflow = read_documented_workflow("GitHub Actions") + "          file: with rules.yaml\n"
         async with serve_github(github) as address:
-            variables = make_github_variables(address, Path(HOME, "event.json"))
+            variables = make_github_variables(address, event)
             variables["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"
-            variables["GITHUB_STEP_SUMMARY"] = f"{HOME}/summary"
-            branches.git("checkout", "main")
-            push = {"GITHUB_EVENT_NAME": "push", "GITHUB_REF": "refs/heads/main"}
-            await asyncio.to_thread(run_job, variables | push, github, checks_out=False)
-            assert "Install Foretell" in runner.steps
-            assert re.search("Charts in the cache: 1.*etcd.*kube-api.*opa", capfd.readouterr().out)
+            variables["ORIGIN_URL"] = branches.folder.as_uri()
+
+            repository = {"repository": {"default_branch": "main"}}
+            event.write_text(json.dumps(repository))
+            push = {"GITHUB_EVENT_NAME": "push", "GITHUB_REF": MAIN, "GITHUB_SHA": branches.main}
+            process = await asyncio.to_thread(runner.run_workflow, workflow, variables | push)
+            assert process.returncode == 0, process.stdout
+            assert "Install Foretell" in process.stderr
+            assert re.search("Charts in the cache: 1.*etcd.*kube-api.*opa", process.stdout)
+            (cache,) = runner.caches.iterdir()
+            github.add_cache(MAIN, cache.name)
             charts.requests.clear()
-            (branches.folder / ".git/HEAD").write_text("ref: refs/heads/merge")
-            with pytest.raises(subprocess.CalledProcessError) as denial:
-                await asyncio.to_thread(run_job, variables, github, checks_out=True)
-    assert denial.value.returncode == 3
-    log = "".join(capfd.readouterr())
-    assert "Install Foretell" not in runner.steps
+
+            write_event(event, branches.head)
+            event.write_text(json.dumps(json.loads(event.read_text()) | repository))
+            pull = {"GITHUB_REF": "refs/pull/7/merge", "GITHUB_SHA": branches.merge}
+            process = await asyncio.to_thread(runner.run_workflow, workflow, variables | pull)
+    log = process.stdout
+    assert process.returncode == 3, log
+    assert "Install Foretell" not in process.stderr
     assert "Downloading" not in log
     assert charts.requests == []
-    assert len(github.caches) == 1
+    assert list(runner.caches.iterdir()) == [cache]
 
     (comment,) = github.comments.values()
     assert "color: blue" in comment.body
@@ -115,7 +123,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
     assert "web/templates/config.yaml" in [annotation["path"] for annotation in check.annotations]
 
     assert re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
-    summary = (runner.home / "summary").read_text()
+    summary = runner.summary.read_text()
     assert "Secret web (new)" in summary
     published = log + summary + str([call.body for call in github.calls])
     assert_absent(CANARY, published)

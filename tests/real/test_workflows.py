@@ -1,17 +1,51 @@
 """The workflows in the docs and in `.github` are valid, and keep credentials apart."""
 
+import json
 import re
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
 from tests.ci_jobs import read_component
-from tests.real.action_runner import PROJECT, evaluate, expand_expressions, read_documented_workflow
+from tests.real.act import Runner
+from tests.real.workflows import (
+    ACTION_NAME,
+    PROJECT,
+    list_documented_workflows,
+    read_documented_workflow,
+)
 
 WORKFLOW = read_documented_workflow("Terraform")
+WORKFLOWS = list_documented_workflows()
+
+
+@pytest.fixture
+def runner(real_program: Callable[[str], Path], tmp_path: Path) -> Runner:
+    return Runner(real_program("act"), tmp_path)
+
+
+def run_jobs(
+    runner: Runner, jobs: Mapping[str, Any], event: str, payload: Mapping[str, Any]
+) -> str:
+    """Run the jobs whose conditions hold for an event, and return what they print."""
+    path = runner.home / "event.json"
+    path.write_text(json.dumps(payload))
+    variables = {
+        "GITHUB_EVENT_NAME": event,
+        "GITHUB_EVENT_PATH": str(path),
+        "GITHUB_REF": "refs/pull/7/merge" if event == "pull_request" else "refs/heads/main",
+    }
+    process = runner.run_workflow(yaml.safe_dump({"on": event, "jobs": jobs}), variables)
+    assert process.returncode == 0, process.stdout
+    return process.stdout.strip()
+
+
+def replace_steps(job: dict[str, Any], script: str) -> None:
+    job["steps"] = [{"id": "plan", "shell": "bash", "run": script}]
 
 
 def test_actionlint_accepts_all_workflows(
@@ -22,15 +56,61 @@ def test_actionlint_accepts_all_workflows(
     (tmp_path / ".git").mkdir()
     folder = tmp_path / ".github/workflows"
     folder.mkdir(parents=True)
-    for heading in ("GitHub Actions", "Gitea and Forgejo", "Terraform"):
-        text = re.sub(r"\S*OWNER/foretell@COMMIT", "./", read_documented_workflow(heading))
-        (folder / f"{heading}.yml").write_text(text)
-    merge = (PROJECT / "docs/guides/updates.md").read_text().split("```")[1].removeprefix("yaml")
-    (folder / "merge.yml").write_text(merge.replace("OWNER/foretell@COMMIT", "./"))
+    for name, text in WORKFLOWS.items():
+        (folder / f"{name}.yml").write_text(re.sub(rf"\S*{ACTION_NAME}", "./", text))
     for workflow in PROJECT.glob(".github/workflows/*.yml"):
         (folder / workflow.name).write_text(workflow.read_text())
     process = subprocess.run([real_program("actionlint")], cwd=tmp_path, capture_output=True)
     assert process.returncode == 0, (process.stdout + process.stderr).decode()
+
+
+def test_zizmor_accepts_all_workflows(real_program: Callable[[str], Path], tmp_path: Path) -> None:
+    for name, text in WORKFLOWS.items():
+        pinned = re.sub(rf"\S*{ACTION_NAME}", f"acme/foretell@{'a' * 40}", text)
+        (tmp_path / f"{name}.yml").write_text(pinned)
+    files = [
+        *tmp_path.glob("*.yml"),
+        PROJECT / "action.yml",
+        *PROJECT.glob(".github/workflows/*.yml"),
+    ]
+    process = subprocess.run(
+        [real_program("zizmor"), "--offline", "--strict-collection", *files], capture_output=True
+    )
+    assert process.returncode == 0, (process.stdout + process.stderr).decode()
+
+
+@pytest.mark.parametrize("name", [name for name in WORKFLOWS if ACTION_NAME in WORKFLOWS[name]])
+def test_each_edit_of_an_open_pull_request_is_planned(runner: Runner, name: str) -> None:
+    workflow = yaml.safe_load(WORKFLOWS[name])
+    trigger = workflow[True]["pull_request"]  # YAML 1.1 reads `on` as true
+    assert trigger["types"] == ["opened", "synchronize", "reopened", "edited"]
+    job, *_ = workflow["jobs"].values()
+    replace_steps(job, "echo planned")
+    # A skipped job counts as passed, so even a new title must not skip it.
+    for state, output in (("open", "planned"), ("closed", "")):
+        payload = {"action": "edited", "changes": {"title": {}}, "pull_request": {"state": state}}
+        assert run_jobs(runner, {"plan": job}, "pull_request", payload) == output
+
+
+@pytest.mark.parametrize(
+    ("action", "sender", "risk", "output"),
+    [
+        ("synchronize", "renovate[bot]", "routine", "merged"),
+        ("synchronize", "renovate[bot]", "review", ""),
+        ("synchronize", "mallory", "routine", ""),
+        ("edited", "renovate[bot]", "routine", ""),  # somebody else may have pushed the commit
+    ],
+)
+def test_only_a_harmless_push_of_renovate_is_merged(
+    runner: Runner, action: str, sender: str, risk: str, output: str
+) -> None:
+    workflow = read_documented_workflow("Merge harmless updates", "docs/guides/updates.md")
+    jobs = yaml.safe_load(workflow)["jobs"]
+    replace_steps(jobs["plan"], f'echo risk={risk} >> "$GITHUB_OUTPUT"')
+    replace_steps(jobs["merge"], "echo merged")
+    pull = {"state": "open", "user": {"login": "renovate[bot]"}}
+    payload = {"action": action, "sender": {"login": sender}, "pull_request": pull}
+    assert run_jobs(runner, jobs, "pull_request", payload) == output
 
 
 def test_the_workflow_for_terraform_is_short() -> None:
@@ -51,18 +131,28 @@ def test_the_workflow_for_terraform_is_short() -> None:
     ],
 )
 def test_only_an_apply_gets_the_credentials_that_write(
-    event: str, comment: str, environment: str | None, group: str | None
+    runner: Runner, event: str, comment: str, environment: str | None, group: str | None
 ) -> None:
     job = yaml.safe_load(WORKFLOW)["jobs"]["foretell"]
-    context = {
-        "github.event_name": event,
-        "github.event.comment": comment,
-        "github.event.comment.body": comment,
-        "github.event.schedule": "daily" if event == "schedule" else "",
-        "github.ref": "refs/pull/7/merge" if event == "pull_request" else "refs/heads/main",
+    replace_steps(job, f"echo {job['environment']},{job['concurrency']}")
+    payloads: dict[str, dict[str, Any]] = {
+        "issue_comment": {"comment": {"body": comment}},
+        "schedule": {"schedule": "daily"},
     }
-    actual = [expand_expressions(job[key], context) for key in ("environment", "concurrency")]
-    assert (actual if evaluate(job["if"], context) else [None, None]) == [environment, group]
+    output = run_jobs(runner, {"foretell": job}, event, payloads.get(event, {}))
+    assert output == (f"{environment},{group}" if group else "")
+
+
+def matches_gitlab_rule(condition: str, variables: Mapping[str, str]) -> bool:
+    """Return whether a rule's `if` holds. The component's comparisons mean the same in bash."""
+    process = subprocess.run(
+        ["bash", "-uc", f"[[ {condition} ]]"],
+        env=variables,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+    )
+    assert not process.stderr
+    return process.returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -81,15 +171,15 @@ def test_the_component_runs_the_jobs_of_each_pipeline(
     terraform: str, source: str, branch: str, environments: list[str]
 ) -> None:
     variables = {
-        "ci.PIPELINE_SOURCE": source,
-        "ci.COMMIT_BRANCH": branch,
-        "ci.DEFAULT_BRANCH": "main",
-        "ci.MERGE_REQUEST_TARGET_BRANCH_PROTECTED": "true",
+        "CI_PIPELINE_SOURCE": source,
+        "CI_COMMIT_BRANCH": branch,
+        "CI_DEFAULT_BRANCH": "main",
+        "CI_MERGE_REQUEST_TARGET_BRANCH_PROTECTED": "true",
     }
     actual = []
     for job in read_component(terraform=terraform).values():
         for rule in job["rules"]:  # the first match decides
-            if evaluate(rule["if"].replace("$CI_", "ci.").replace('"', "'"), variables):
+            if matches_gitlab_rule(rule["if"], variables):
                 if rule.get("when") != "never":
                     actual.append(job.get("environment", {}).get("name", ""))
                 break

@@ -165,7 +165,12 @@ class FakeGitlab:
         return {"id": USER, "username": "foretell"}
 
     async def _get_merge_request(self) -> Any:
-        return {"iid": IID, "project_id": PROJECT, "sha": self.head}
+        return {
+            "iid": IID,
+            "project_id": PROJECT,
+            "sha": self.head,
+            "author": {"username": "octocat"},
+        }
 
     async def _list_notes(
         self, request: Request, page: int = 1, per_page: int = 20, sort: str = "desc"

@@ -55,7 +55,7 @@ async def load_head_report(
     is_complete = await _has_all_plans(tx, plan, plans)
     knows_files = any(commit.risk for commit in commits)
     if knows_files and not report.is_computing:
-        report = replace(report, risk=assess_risk(report, is_whole=is_complete))
+        report = replace(report, risk=assess_risk(replace(report, is_whole=is_complete)))
     is_only_deployment = is_complete and len(members) == 1 and not report.is_computing
     has_news = report.has_unplanned_changes or any(starmap(_needs_comment, members))
     return HeadReport(report, is_complete, is_only_deployment or has_news)

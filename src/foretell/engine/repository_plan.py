@@ -69,8 +69,9 @@ async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitRe
         record.questions,
         report.github,
         record.inventory_changes,
+        is_whole=not webhook.other_deployment_count,
     )
-    return replace(commit, risk=assess_risk(commit, is_whole=not webhook.other_deployment_count))
+    return replace(commit, risk=assess_risk(commit))
 
 
 def split_by_deployment(report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:

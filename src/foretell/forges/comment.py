@@ -80,7 +80,10 @@ class CommentWriter:
         if comment_id is None or not await self._reuse(comment_id, bodies[comment_id], body):
             if not self.is_signed:
                 return await self.comments.create(body) if self.may_create else None
-            comment_id = await self.comments.create(body)
+            # A job that is canceled in between must not leave two plans for an author to pick from.
+            for outdated in bodies:
+                await self.comments.delete(outdated)
+            return await self.comments.create(body)
         for other in bodies.keys() - {comment_id}:
             await self.comments.delete(other)
         return comment_id
@@ -88,7 +91,7 @@ class CommentWriter:
     async def _reuse(self, comment_id: int, stored: str, body: str) -> bool:
         """Return whether an existing comment now has `body`."""
         is_current = stored in (body, normalize_body(body))
-        if self.is_signed:  # a new comment needs a new review, so keep one with the same text
+        if self.is_signed:  # a new comment notifies everybody, so keep one with the same text
             return is_current and not await self.comments.is_edited(comment_id)
         return is_current or await self._update(comment_id, body)
 

@@ -24,7 +24,7 @@ class BranchTip:
 
 
 class MergeHistory(Protocol):
-    """The merged pull requests of a repository. All methods raise the errors of `errors.py`."""
+    """The pull requests of a repository. All methods raise the errors of `errors.py`."""
 
     async def get_tip(self, branch: str) -> BranchTip:
         """Return the tip of a branch. "" stands for the default branch."""
@@ -38,11 +38,17 @@ class MergeHistory(Protocol):
     async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
         """Return the reactions to a comment that are a `Vote`."""
 
-    async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
+    async def get_author(self, number: int) -> str:
+        """Return the login of the person who has opened a pull request."""
+
+    async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         """Return the reviews that approve or object, and the dismissed ones, oldest first."""
 
     async def can_write(self, login: str, number: int) -> bool:
         """Return whether a participant of a pull request has write access to the repository."""
+
+    async def is_admin(self, login: str) -> bool | None:
+        """Return whether a person administers the repository, or None if the forge won't say."""
 
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Attach a short line to a commit, in a place where writers can't change or delete it."""

@@ -4,7 +4,7 @@ To support another forge, add a folder whose module `ci` has a `CiSystem` named 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -52,6 +52,18 @@ class CiJob:
     """What the job probably can't do, such as "comment", because a fork's token is read-only."""
     is_queued: bool = False
     """Whether `ref` has the commit of a merge queue, which needs a check and gets no comment."""
+    may_have_old_merge: bool = False
+    """Whether the job's merge commit may still be that with an earlier target branch."""
+    missing_secrets: str = ""
+    """If the job doesn't get the repository's secrets: Markdown that says why, and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobTrigger:
+    """What has started a job: a comment on the pull request `number`, or else this `commit`."""
+
+    commit: str = ""
+    number: int | None = None
 
 
 class PullRequestClient(Protocol):
@@ -59,10 +71,11 @@ class PullRequestClient(Protocol):
 
     job: CiJob
     comments: Comments
+    history: MergeHistory
     check_prefix: str
 
     async def get_head_sha(self) -> str:
-        """Return the SHA of the pull request's newest commit."""
+        """Return the SHA of the pull request's newest commit, or "" once it's merged."""
 
     async def write_check(self, external_id: str, name: str, check: CheckContent) -> None:
         """Write a finished check. It replaces an earlier one with this name."""
@@ -77,6 +90,10 @@ class RepositoryClient(Protocol):
     @property
     def job_url(self) -> str:
         """The page with the job's log, or "" if it's unknown."""
+
+    @property
+    def trigger(self) -> JobTrigger:
+        """What has started the job."""
 
     @property
     def check_prefix(self) -> str:
@@ -128,6 +145,7 @@ async def publish_report(
     *,
     passed: bool,
     attach_record: AttachRecord | None = None,
+    next_steps: Sequence[str] = (),
 ) -> bool:
     """Write one comment and one check for all deployments. Idempotent.
 
@@ -151,7 +169,7 @@ async def publish_report(
     name = make_commit_check_name(client.check_prefix, scope)
     errors = []
     for write in (
-        partial(_write_comment, client, report, report_id, attach_record),
+        partial(_write_comment, client, report, report_id, attach_record, next_steps),
         partial(client.write_check, report_id, name, make_commit_check(report)),
         partial(client.write_overall_result, passed=passed),
     ):
@@ -168,7 +186,11 @@ async def publish_report(
 
 
 async def _write_comment(
-    client: PullRequestClient, report: CommitReport, report_id: str, attach: AttachRecord | None
+    client: PullRequestClient,
+    report: CommitReport,
+    report_id: str,
+    attach: AttachRecord | None,
+    next_steps: Sequence[str],
 ) -> None:
     if client.job.is_queued:
         return  # the pull request's comment is what people approved
@@ -179,7 +201,9 @@ async def _write_comment(
     marker = make_marker(location, signing_key=b"")
     footer = f"*See the [job's log]({client.job.url}) for more.*" if client.job.url else ""
 
-    format_text = partial(format_commit_comment, report, footer=footer, has_hashes=not attach)
+    format_text = partial(
+        format_commit_comment, report, footer=footer, has_hashes=not attach, next_steps=next_steps
+    )
 
     def format_body(limit: int) -> str:
         return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"

@@ -65,8 +65,12 @@ async def conclude_commit(
         files,
         change.list_open_questions(reports),
         inventory_changes=change.inventory_changes,
+        is_whole=is_whole,
+        approvals={
+            id: result.approval for id, result in planner.results.items() if result.approval
+        },
     )
-    return replace(report, risk=assess_risk(report, is_whole=is_whole))
+    return replace(report, risk=assess_risk(report))
 
 
 def _omit_emptied_deployments(

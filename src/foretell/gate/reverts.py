@@ -8,6 +8,7 @@ can't tell whether somebody has recreated the object in between, so the finding 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
@@ -20,10 +21,15 @@ from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
-from foretell.system.git.changes import is_shallow, list_states_before_changes
+from foretell.system.git.changes import (
+    is_shallow,
+    list_ancestors,
+    list_states_before_changes,
+    read_parents,
+)
 
 _RECENT_COMMITS = 20
-"""How far back in the target branch the refused commit may be."""
+"""How far back in the target branch the refused commit may be. See the depth in `action.yml`."""
 _MAX_PLANS = 3
 _SHALLOW_HINT = (
     "If this reverts a commit that the cluster has refused, fetch the history of the target "
@@ -56,7 +62,7 @@ async def excuse_reverts(change: PlannedChange, planner: Planner, report: PlanRe
     inputs = change.get_inputs(report.deployment_slug)
     replacements = await _find_reverts(change, planner.without_rules(), inputs, refusals, commits)
     is_users_clone = base.url is None
-    if is_users_clone and await is_shallow(repository):
+    if is_users_clone and await _lacks_recent_commits(repository, base.revision):
         for ref, finding in refusals - replacements.keys():
             message = f"{finding.message}. {_SHALLOW_HINT}"
             replacements[ref, finding] = replace(finding, message=message)
@@ -67,6 +73,21 @@ async def excuse_reverts(change: PlannedChange, planner: Planner, report: PlanRe
     (amended,) = await planner.plan([replace(inputs, amendments=amendments)])
     has_crashed = any(rollup.has_crashed for rollup in amended.targets)
     return report if has_crashed or amended.status is PlanStatus.FAILED else amended
+
+
+async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
+    """Return whether a shallow clone ends within the commits that are searched for a revert."""
+    if not await is_shallow(repository):
+        return False
+    commit = tip
+    for _ in range(_RECENT_COMMITS):
+        parents = await read_parents(repository, commit)
+        if not parents:
+            return False  # the branch has no older commit
+        if await list_ancestors(repository, commit, 2) == [commit]:
+            return True
+        commit = parents[0]
+    return False
 
 
 async def _find_reverts(

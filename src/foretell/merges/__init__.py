@@ -1,5 +1,5 @@
-"""Apply what merged pull requests showed (docs/guides/apply.md).
+"""What people approve on a pull request, and the apply after its merge (docs/guides/apply.md).
 
-`records`, `approvals`, `schedule` and `comments` decide, and are pure. `run` carries that out.
-Start reading at `run.py`.
+`records`, `approvals`, `schedule` and `comments` decide, and are pure. The job that plans uses
+`plan_record` and `overrides`. Start reading at `run.py`, which is the job that applies.
 """

@@ -11,7 +11,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from foretell.merges.records import ApplyRecord, Approval, PlanRecord, RecordSigner
+from msgspec import structs
+
+from foretell.merges.records import ApplyRecord, Approval, PlanRecord, PostedPlans, RecordSigner
 from foretell.model.digest import digest
 from foretell.model.pull_request import (
     CommentReaction,
@@ -34,7 +36,7 @@ class Discussion:
     pull: MergedPullRequest
     comments: Sequence[PullRequestComment]
     plans: Sequence[tuple[PlanRecord, PullRequestComment]]
-    posted: Mapping[int, Approval]
+    posted: Mapping[int, Sequence[Approval]]
     progress: ApplyRecord | None
 
     @classmethod
@@ -44,7 +46,9 @@ class Discussion:
         """Find the records in the comments."""
         # An edited comment may have shown another plan while somebody read it.
         unedited = [comment for comment in comments if not comment.is_edited]
-        posted = {comment.id: record for record, comment in signer.find(Approval, unedited)}
+        posted = {
+            comment.id: record.plans for record, comment in signer.find(PostedPlans, unedited)
+        }
         progress = next((record for record, _ in signer.find(ApplyRecord, comments)), None)
         return cls(pull, comments, list(signer.find(PlanRecord, unedited)), posted, progress)
 
@@ -66,9 +70,7 @@ class Discussion:
 
     def list_candidates(self, votes: Iterable[PullRequestReview | CommentReaction]) -> set[str]:
         """Return who may have approved or objected: not the author, Foretell or another bot."""
-        people = {vote.author for vote in votes}
-        own = {comment.author for comment in self.comments}
-        return {login for login in people - own - {self.pull.author, ""} if not _BOT.search(login)}
+        return select_people(votes, self.pull.author, self.comments)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,15 +78,17 @@ class Approvals:
     """What people have decided about the stacks of a pull request.
 
     `reviewed` has the plans that a review approves, or else `objection` says why there are none.
-    `confirmed` has those that a reaction approves, and `pending` the posted plans that still wait
-    for one. `skipped` says who chose not to apply a stack.
+    `confirmed` has those that a reaction approves, and `pending` those of each comment that still
+    waits for one. `skipped` says who chose not to apply a stack.
     """
 
     objection: str
     reviewed: Mapping[str, PlanDigests]
     confirmed: Sequence[Approval]
-    pending: Sequence[Approval]
+    pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
+    overridden: Mapping[str, Sequence[str]]
+    """As in `PlanRecord`, unless those overrides have expired."""
 
     def select(self, name: str, *, is_removed: bool) -> list[Approval]:
         """Return the approvals of a stack, used or not. A review isn't enough to destroy one."""
@@ -93,10 +97,13 @@ class Approvals:
             approvals.append(Approval(name, self.reviewed[name], receipts=0))
         return approvals
 
-    def is_pending(self, name: str, plan: PlanDigests, receipts: int) -> bool:
-        """Return whether a comment already asks to approve this plan."""
-        posted = ((other.stack, other.plan.approval, other.receipts) for other in self.pending)
-        return (name, plan.approval, receipts) in posted
+    def is_pending(self, plans: Iterable[Approval]) -> bool:
+        """Return whether one comment already asks to approve exactly these plans."""
+
+        def identify(approvals: Iterable[Approval]) -> set[tuple[str, bytes, int]]:
+            return {(item.stack, item.plan.approval, item.receipts) for item in approvals}
+
+        return identify(plans) in map(identify, self.pending)
 
     def differs_only_in_files(self, name: str, plan: PlanDigests) -> bool:
         """Return whether a plan has the reviewed changes, backend, providers and modules."""
@@ -115,6 +122,41 @@ class Approvals:
         return self.objection or "the pull request didn't show its whole plan"
 
 
+def select_people(
+    votes: Iterable[PullRequestReview | CommentReaction],
+    author: str,
+    own_comments: Iterable[PullRequestComment],
+) -> set[str]:
+    """Return who has voted, apart from the pull request's author, Foretell and other bots."""
+    excluded = {author, "", *(comment.author for comment in own_comments)}
+    logins = {vote.author for vote in votes} - excluded
+    return {login for login in logins if not _BOT.search(login)}
+
+
+def list_standing_reviews(
+    reviews: Iterable[PullRequestReview], state: ReviewState
+) -> list[PullRequestReview]:
+    """Return the last review of each person, if it has this state. `reviews` are oldest first."""
+    last_reviews = {review.author: review for review in reviews}
+    return [review for review in last_reviews.values() if review.state is state]
+
+
+def explain_void_review(
+    review: PullRequestReview, record: PlanRecord, posted_at: datetime | None, cutoff: datetime
+) -> str:
+    """Return why an approving review doesn't count for a record's plans, or "" if it counts.
+
+    `posted_at` is the time of the record's comment, or None if that isn't posted yet.
+    """
+    if review.commit not in (record.head, *record.earlier_heads):
+        return "the pull request was approved before its last commit, and not for this plan"
+    shown_since = record.shown_since or posted_at
+    # Times can be whole seconds, so an equal one doesn't prove the order.
+    if shown_since is None or review.submitted_at <= shown_since:
+        return "the pull request was approved before its plan was posted"
+    return "the approval of the pull request has expired" if review.submitted_at < cutoff else ""
+
+
 def read_approvals(
     discussion: Discussion,
     reviews: Sequence[PullRequestReview],
@@ -129,16 +171,22 @@ def read_approvals(
     reviews = [review for review in reviews if review.author in writers]
     objection = _find_objection(discussion, reviews, cutoff)
     stacks = {} if objection or discussion.record is None else discussion.record.stacks
-    confirmed, pending, skipped = [], dict(discussion.posted), {}
+    confirmed, pending, skipped = list[Approval](), dict(discussion.posted), dict[str, str]()
+    newest = {plan.stack: id for id, plans in discussion.posted.items() for plan in plans}
     for reaction in (reaction for reaction in reactions if reaction.author in writers):
         posted = discussion.posted[reaction.comment_id]
         pending.pop(reaction.comment_id, None)  # so the plan is posted again after the expiry
         if reaction.vote is Vote.SKIP:
-            skipped[posted.stack] = reaction.author
+            # On a plan that a later comment has replaced, it only rejects that plan.
+            current = (plan.stack for plan in posted if newest[plan.stack] == reaction.comment_id)
+            skipped |= dict.fromkeys(current, reaction.author)
         elif reaction.created_at >= cutoff:
-            confirmed.append(posted)
+            confirmed += posted
     reviewed = {name: plan for name, plan in stacks.items() if plan}
-    return Approvals(objection, reviewed, confirmed, list(pending.values()), skipped)
+    overridden: Mapping[str, Sequence[str]] = {}
+    if (record := discussion.record) and record.overridden_at and record.overridden_at >= cutoff:
+        overridden = record.overridden
+    return Approvals(objection, reviewed, confirmed, list(pending.values()), skipped, overridden)
 
 
 def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
@@ -182,16 +230,13 @@ def _find_objection(
         return "the pull request has no signed and unedited plan of its last commit"
     if not record.passed:
         return "the check of the pull request failed"
-    standing = {review.author: review for review in reviews}.values()
-    if objector := next((r for r in standing if r.state is ReviewState.CHANGES_REQUESTED), None):
-        return f"{objector.author} requested changes"
-    approvals = [review for review in standing if review.state is ReviewState.APPROVED]
+    if objections := list_standing_reviews(reviews, ReviewState.CHANGES_REQUESTED):
+        return f"{objections[0].author} requested changes"
+    approvals = list_standing_reviews(reviews, ReviewState.APPROVED)
     if not approvals:
         return "no other person with write access approved the pull request"
-    times = [review.submitted_at for review in approvals if review.commit == record.head]
-    if not times:
-        return "the pull request was approved before its last commit"
-    # Times can be whole seconds, so an equal one doesn't prove the order.
-    if max(times) <= max(comment.created_at for _, comment in discussion.plans):
-        return "the pull request was approved before its plan was posted"
-    return "the approval of the pull request has expired" if max(times) < cutoff else ""
+    if len(discussion.plans) > 1:  # nobody knows which of them a reviewer has read
+        record = structs.replace(record, shown_since=None, earlier_heads=())
+    posted_at = max(comment.created_at for _, comment in discussion.plans)
+    reasons = [explain_void_review(review, record, posted_at, cutoff) for review in approvals]
+    return reasons[-1] if all(reasons) else ""

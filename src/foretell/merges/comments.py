@@ -1,16 +1,18 @@
 """Format the comments of an apply: its progress, and the plans that wait for an approval."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from foretell.merges.approvals import make_code
-from foretell.merges.records import ApplyRecord, Approval, RecordSigner, measure_record
+from foretell.merges.records import ApplyRecord, Approval, PostedPlans, RecordSigner, measure_record
 from foretell.merges.schedule import ShownPlan, StackProgress, StackState
 from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
+from foretell.report.markdown.findings import format_text
+from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
 from foretell.report.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,
@@ -20,6 +22,10 @@ from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import pluralize
 
 _ERROR_LIMIT: Final = 2_000
+_MAX_NOTES: Final = 10
+_MAX_RECORDED_CHANGES: Final = 1_000
+_INSTRUCTIONS_LENGTH: Final = 5_000
+"""The room for all of a comment that isn't about one of its plans."""
 _SYMBOLS: Final = {
     StackState.APPLIED: "✅",
     StackState.UP_TO_DATE: "✅",
@@ -36,6 +42,20 @@ class WaitingPlan:
     receipts: int
     reason: str
     plan: ShownPlan
+    is_removed: bool = False
+
+    @property
+    def code(self) -> str:
+        """The word with which comments name it."""
+        return make_code(self.name, self.plan.digests)
+
+    @property
+    def approval(self) -> Approval:
+        """What a reaction to its comment approves."""
+        digests = self.plan.digests
+        if len(digests.changes) > _MAX_RECORDED_CHANGES:
+            digests = PlanDigests(digests.approval, digests.scope)
+        return Approval(self.name, digests, self.receipts)
 
 
 def summarize_outcomes(outcomes: Mapping[str, StackProgress]) -> str:
@@ -52,7 +72,7 @@ def format_progress_comment(
     """Return the report on the stacks of a pull request. With `record`, it fits in `limit`."""
     link = f" See the [job's log]({job_url})." if job_url else ""
     summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
-    hint = "" if record.is_complete else "To continue, run the job again. It skips what is done."
+    hint = format_next_steps(_list_steps(outcomes, job_url), limit // 8)
     errors = "\n\n".join(
         f"**{escape_inline(name)}**\n\n"
         + format_code_block(truncate_lines(outcome.detail, _ERROR_LIMIT))
@@ -65,43 +85,111 @@ def format_progress_comment(
     # If not all rows fit, the finished stacks are left out first.
     rows = sorted(enumerate(outcomes.items()), key=lambda row: row[1][1].is_finished)
     table = join_lines_within_limit(
-        "| Stack | Result | Details |\n|---|---|---|",
+        "| Stack | Result | Details | Plan |\n|---|---|---|---|",
         {position: _format_row(name, outcome) for position, (name, outcome) in rows},
         limit - len(summary + hint + errors) - 100,
         len(rows),
-        lambda count: f"| … and {count} more | | |",
+        lambda count: f"| … and {count} more | | | |",
     )
     parts = "### Foretell Apply", summary, table, errors, hint
     return abbreviate_plan_hashes("\n\n".join(filter(None, parts)))
 
 
+def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str]:
+    states = {outcome.state for outcome in outcomes.values() if not outcome.is_finished}
+    steps = []
+    if StackState.FAILED in states:
+        steps.append(
+            "If the cause of a failure is outside of the repository, remove it. The next run "
+            "finishes the approved changes without a new approval. Otherwise, fix or revert the "
+            "change in a new pull request, which then takes over the stack."
+        )
+    if StackState.NEEDS_APPROVAL in states:
+        steps.append(
+            f"To approve a plan, react with {Vote.APPROVE} to the newest comment that shows it."
+        )
+    if StackState.GUESSED in states:
+        steps.append(
+            "List your stacks in `discovery.stacks` of the inventory. `foretell init` proposes "
+            "that list."
+        )
+    if states == {StackState.HELD}:
+        steps.append("Finish the other pull request that changes the stacks that these wait for.")
+    return [*steps, f"To continue, {_describe_rerun(job_url)}"] if states else []
+
+
+def _describe_rerun(job_url: str) -> str:
+    job = f"[the job]({job_url})" if job_url else "the job"
+    return f"run {job} again. With the documented workflow, the comment `foretell apply` does that."
+
+
+def group_plans(plans: Iterable[WaitingPlan], limit: int) -> list[list[WaitingPlan]]:
+    """Return the plans for each comment. Plans share one only if none of them has to be cut.
+
+    A plan that destroys a stack stands alone, so that people can keep that stack.
+    """
+    shared: list[list[WaitingPlan]] = []
+    alone, room = [], 0
+    for waiting in plans:
+        length = len(_describe_plan(waiting)) + _make_diff(waiting).measure()
+        length += measure_record(PostedPlans((waiting.approval,)))
+        if waiting.is_removed or length > limit - _INSTRUCTIONS_LENGTH:
+            alone.append([waiting])
+            continue
+        if length > room:
+            shared.append([])
+            room = limit - _INSTRUCTIONS_LENGTH
+        shared[-1].append(waiting)
+        room -= length
+    return [*shared, *alone]
+
+
 def format_plan_comment(
-    waiting: WaitingPlan, signer: RecordSigner, job_url: str, limit: int
+    plans: Sequence[WaitingPlan], signer: RecordSigner, job_url: str, limit: int
 ) -> str:
-    """Return the signed comment that asks to approve a plan. A reaction can't name one of many."""
-    name, plan = waiting.name, waiting.plan
-    record = Approval(name, plan.digests, waiting.receipts)
-    if measure_record(record) > limit // 4:  # the plan can still be applied as a whole
-        record = Approval(name, PlanDigests(plan.digests.approval), waiting.receipts)
-    header = [
-        f"### Foretell: plan {make_code(name, plan.digests)} to approve",
-        f"**{escape_inline(name)}**: {escape_inline(waiting.reason)}."
-        + "".join(f"\n- {escape_inline(note)}" for note in plan.notes[:3]),
-        "Read the plan below. Then somebody with write access, other than the author of this pull "
-        f"request, reacts to this comment with {Vote.APPROVE} to apply it, or with {Vote.SKIP} to "
-        "leave the stack as it is. After that, run the job again.",
+    """Return the signed comment that asks to approve one of the groups of `group_plans`."""
+    record = PostedPlans(tuple(waiting.approval for waiting in plans))
+    title, them, stacks = f"plan {plans[0].code}", "this plan", "the stack as it is"
+    if len(plans) > 1:
+        title, them, stacks = f"{len(plans)} plans", "all these plans", "the stacks as they are"
+    steps = [
+        "Somebody with write access, other than the author of this pull request, reacts to this "
+        f"comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to leave {stacks}. "
+        f"After that, {_describe_rerun(job_url)}"
     ]
+    if not plans[0].is_removed:  # the branch no longer has the files of a removed stack
+        manual = format_manual_apply([waiting.plan.apply_command for waiting in plans])
+        steps.append(
+            "<details>\n<summary>In an emergency, if nobody can approve</summary>\n\n"
+            f"{manual}\n\nThen run the job again. It finds these stacks up to date, and posts the "
+            "commands for those that were waiting for them.\n\n</details>"
+        )
+    heading = f"### Foretell: {title} to approve\n"
+    ending = "\n" + format_next_steps(steps, _INSTRUCTIONS_LENGTH - len(heading))
     log = f"[job's log]({job_url})" if job_url else "job's log"
     text = append_diffs_within_limit(
-        "\n\n".join(header),
-        [CollapsibleDiff(name, plan.text)],
-        limit - measure_record(record),
+        "\n".join([heading, *map(_describe_plan, plans)]),
+        list(map(_make_diff, plans)),
+        limit - measure_record(record) - len(ending),
         f"*Read the whole plan in the {log}.*",
     )
-    return signer.attach(record, abbreviate_plan_hashes(text))
+    return signer.attach(record, abbreviate_plan_hashes(text + ending))
+
+
+def _describe_plan(waiting: WaitingPlan) -> str:
+    notes = waiting.plan.notes
+    lines = [f"- **{escape_inline(waiting.name)}**: {escape_inline(waiting.reason)}."]
+    lines += (f"  - {format_text(note)}" for note in notes[:_MAX_NOTES])
+    if count := len(notes[_MAX_NOTES:]):
+        lines.append(f"  - … and {count} more")
+    return "\n".join(lines)
+
+
+def _make_diff(waiting: WaitingPlan) -> CollapsibleDiff:
+    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.name}", waiting.plan.text)
 
 
 def _format_row(name: str, outcome: StackProgress) -> str:
     state = f"{_SYMBOLS.get(outcome.state, '')} {outcome.state}".lstrip()
     detail = "" if outcome.state is StackState.FAILED else escape_inline(outcome.detail)
-    return f"| {escape_inline(name)} | {state} | {detail} |"
+    return f"| {escape_inline(name)} | {state} | {detail} | {outcome.plan} |"

@@ -220,7 +220,7 @@ class MergeFinder:
 
     async def _read_approvals(self, discussion: Discussion) -> Approvals:
         pull = discussion.pull
-        reviews = await retry_request(partial(self.history.list_reviews, pull))
+        reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
         reactions: list[CommentReaction] = []
         for comment_id in discussion.posted:
             request = partial(self.history.list_reactions, pull.number, comment_id)

@@ -11,6 +11,7 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import count
 from typing import Final, TypeVar
 
@@ -21,6 +22,7 @@ from foretell.model.digest import digest_with_key
 from foretell.model.pull_request import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.remainder import ChangePattern
 
 _RECORD: Final = re.compile(r"<!-- foretell-record ([\w+/=]++) ([0-9a-f]{64}) -->")
 _MARKUP_LENGTH: Final = len("\n\n<!-- foretell-record   -->") + 64
@@ -37,6 +39,14 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     passed: bool
     stacks: Mapping[str, PlanDigests | None]
     base: str = ""
+    overridden: Mapping[str, tuple[str, ...]] = {}
+    """By stack: the digests of the denials that people have overridden."""
+    overridden_at: datetime | None = None
+    """The time of the oldest of those overrides."""
+    shown_since: datetime | None = None
+    """If earlier comments showed the same plans without a gap: when the first was posted."""
+    earlier_heads: tuple[str, ...] = ()
+    """The commits of those comments."""
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):
@@ -50,11 +60,25 @@ class Approval(msgspec.Struct, frozen=True, array_like=True):
     receipts: int
 
 
+class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
+    """The plans that one comment shows. A reaction to it decides about all of them."""
+
+    plans: tuple[Approval, ...]
+
+
+class OverrideOffer(msgspec.Struct, frozen=True, array_like=True):
+    """What a reaction overrides: keyed digests of the changed files, and of all that blocks."""
+
+    change: bytes
+    blockers: bytes
+
+
 class FailedApply(msgspec.Struct, frozen=True, array_like=True):
     """An apply that failed and saved its state. It can continue until the stack's next receipt."""
 
     approval: bytes
     receipts: int
+    patterns: tuple[ChangePattern, ...] = ()
 
 
 class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -70,7 +94,7 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
     failed_applies: Mapping[str, FailedApply]
 
 
-R = TypeVar("R", PlanRecord, Approval, ApplyRecord)
+R = TypeVar("R", PlanRecord, PostedPlans, OverrideOffer, ApplyRecord)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +126,10 @@ class RecordSigner:
                 content = zlib.decompress(base64.b64decode(match[1]))
                 yield msgspec.msgpack.decode(content, type=kind), comment
 
+    def digest(self, *parts: object) -> bytes:
+        """Return a digest that nobody can compute without the key."""
+        return bytes.fromhex(self._sign("digest", *parts))
+
     def make_receipt(self, stack: str, earlier: int) -> str:
         """Return the receipt that uses up a stack's approvals, after `earlier` other receipts."""
         return f"foretell / approval used ({self._sign('receipt', stack, earlier)[:16]})"
@@ -123,17 +151,30 @@ def measure_record(record: R) -> int:
 def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
     """Return the record, if necessary without the single changes of the largest plans.
 
-    Such a plan can still be applied as a whole. The result exceeds `limit` if that isn't enough.
+    Such a plan can still be applied. The result exceeds `limit` if that isn't enough.
     """
     plans = {name: plan for name, plan in record.stacks.items() if plan and plan.changes}
     names = sorted(plans, key=lambda name: -len(plans[name].changes))
 
     def shrink(number: int) -> PlanRecord:
-        whole = {name: PlanDigests(plans[name].approval) for name in names[:number]}
+        whole = {
+            name: PlanDigests(plans[name].approval, plans[name].scope) for name in names[:number]
+        }
         return msgspec.structs.replace(record, stacks={**record.stacks, **whole})
 
     counts = range(len(names))
     return shrink(bisect_left(counts, True, key=lambda n: measure_record(shrink(n)) <= limit))
+
+
+def shrink_progress(record: ApplyRecord, limit: int) -> ApplyRecord:
+    """Return the record, if necessary without the patterns of the largest failed applies."""
+    failed = dict(record.failed_applies)
+    for name in sorted(failed, key=lambda name: -len(failed[name].patterns)):
+        if measure_record(record) <= limit:
+            break
+        failed[name] = FailedApply(failed[name].approval, failed[name].receipts)
+        record = msgspec.structs.replace(record, failed_applies=dict(failed))
+    return record
 
 
 def _encode(record: R) -> str:

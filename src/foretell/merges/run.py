@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from secrets import token_hex
 from typing import Final, TypeVar
@@ -11,9 +11,14 @@ from foretell.errors import ForetellError
 from foretell.forges.comment import CommentWriter
 from foretell.forges.pipeline import RepositoryClient, retry_request
 from foretell.merges.approvals import make_code
-from foretell.merges.comments import WaitingPlan, format_plan_comment, format_progress_comment
+from foretell.merges.comments import (
+    WaitingPlan,
+    format_plan_comment,
+    format_progress_comment,
+    group_plans,
+)
 from foretell.merges.finder import Merge
-from foretell.merges.records import ApplyRecord, FailedApply
+from foretell.merges.records import ApplyRecord, FailedApply, shrink_progress
 from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
@@ -30,6 +35,7 @@ from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.terraform.execution.approved import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
 from foretell.terraform.plan.hash import EMPTY_HASH
+from foretell.terraform.plan.remainder import ChangePattern
 from foretell.text.wording import join_names
 
 T = TypeVar("T")
@@ -61,7 +67,10 @@ class ApplyRun:
     _comment_ids: dict[int, int | None] = field(default_factory=dict)
     _open_applies: dict[str, str] = field(default_factory=dict)
     _failed_applies: dict[str, FailedApply] = field(default_factory=dict)
-    _started: dict[str, PlanDigests] = field(default_factory=dict)
+    _started: dict[str, FailedApply] = field(default_factory=dict)
+    """What to remember about each apply of this run, should it fail."""
+    _keeping_outputs: set[str] = field(default_factory=set)
+    """The stacks that aren't applied yet, but whose plans change no output."""
 
     async def execute(self) -> dict[int, Mapping[str, StackProgress]]:
         """Return the outcome of each stack, by pull request.
@@ -117,53 +126,112 @@ class ApplyRun:
             outcome = StackProgress(StackState.SKIPPED, f"by {person}")
         # A destroy doesn't depend on the order, so all of them can be approved at once.
         elif obstacles and (permit.approved or permit.begun or not merge.is_removed(name)):
-            outcome = StackProgress(StackState.HELD, f"for {join_names(obstacles, 3)}")
+            held = StackProgress(StackState.HELD, f"for {join_names(obstacles, 3)}")
+            outcome = await self._plan_ahead(name, merge, permit, obstacles) or held
         else:
             outcome = await self._apply(name, merge, permit)
         if outcome.is_finished and name not in self._started:
             await self._discard_approvals(name, merge)
         self._outcomes[name] = outcome
-        self.log(f"{name}: {outcome.state}{': ' if outcome.detail else ''}{outcome.detail}")
+        detail = f": {outcome.detail}" if outcome.detail else ""
+        plan = f" (plan {outcome.plan})" if outcome.plan else ""
+        self.log(f"{name}: {outcome.state}{detail}{plan}")
         if outcome.state is StackState.APPLIED:
             await self._try_to_report(merge)
 
     def _make_permit(self, name: str, merge: Merge) -> ApplyPermit:
         approvals = merge.approvals.select(name, is_removed=merge.is_removed(name))
         receipts, progress = merge.receipts[name], merge.discussion.progress
-        failed = progress.failed_applies.get(name) if progress else None
         unused = [item.plan for item in approvals if item.receipts == receipts]
-        plans = {FailedApply(item.plan.approval, receipts): item.plan for item in approvals}
-        begun = plans.get(failed) if failed else None
         cut_off = self._open_applies.get(name, "")
-        return ApplyPermit(unused, begun, cut_off, partial(self._announce, name, merge))
+        permit = ApplyPermit(unused, None, cut_off, partial(self._announce, name, merge))
+
+        failed = progress.failed_applies.get(name) if progress else None
+        if failed and failed.receipts == receipts:
+            plans = {item.plan.approval: item.plan for item in approvals}
+            permit = replace(
+                permit, begun=plans.get(failed.approval), begun_patterns=failed.patterns
+            )
+
+        record = merge.discussion.record
+        if record and (denials := merge.approvals.overridden.get(name)):
+            plan = record.stacks[name]
+            permit = replace(permit, overridden_plan=plan, overridden_denials=denials)
+        return permit
 
     async def _apply(self, name: str, merge: Merge, permit: ApplyPermit) -> StackProgress:
-        target, receipts, cut_off = merge.targets[name], merge.receipts[name], permit.cut_off_apply
-        result = await self.apply_stack(target, permit)
+        result = await self.apply_stack(merge.targets[name], permit)
+        if isinstance(result, ShownPlan):
+            if not result.changes_outputs:
+                self._keeping_outputs.add(name)
+            return self._ask_for_approval(name, merge, permit, result)
+        if result.is_finished or result.is_state_saved:
+            self._open_applies[name] = "" if result.is_finished else permit.cut_off_apply
+        if result.is_state_saved and name in self._started:
+            self._failed_applies[name] = self._started[name]
+        return replace(result, plan=self._outcomes[name].plan)
+
+    async def _plan_ahead(
+        self, name: str, merge: Merge, permit: ApplyPermit, obstacles: Sequence[str]
+    ) -> StackProgress | None:
+        """Ask to approve a stack along with those that it waits for. Nothing is applied.
+
+        Returns None if it needs no approval, or if its plan may change once those are applied.
+        For the stacks after it, this also notes whether it keeps its outputs.
+        """
+        states = {self._outcomes[other].state for other in obstacles}
+        if permit.begun or states != {StackState.NEEDS_APPROVAL}:
+            return None
+        upstreams = list_reachable([name], merge.graph) & self._outcomes.keys()
+        has_final_inputs = all(
+            self._outcomes[other].is_finished or other in self._keeping_outputs
+            for other in upstreams
+        )
+        result = await self.apply_stack(merge.targets[name], replace(permit, approved=()))
         if isinstance(result, StackProgress):
-            if result.is_finished or result.is_state_saved:
-                self._open_applies[name] = "" if result.is_finished else cut_off
-            if result.is_state_saved and name in self._started:
-                self._failed_applies[name] = FailedApply(self._started[name].approval, receipts + 1)
-            return result
-        reason = merge.approvals.explain_refusal(name, receipts, is_removed=target.is_removed)
+            if has_final_inputs and result.state is StackState.UP_TO_DATE:
+                self._keeping_outputs.add(name)
+            return None
+
+        # The plan before the merge had the upstreams' new outputs.
+        record, approval = merge.discussion.record, result.digests.approval
+        expected = record.stacks.get(name) if record else None
+        if not (has_final_inputs or (expected and expected.approval == approval)):
+            return None
+        if not result.changes_outputs:
+            self._keeping_outputs.add(name)
+        if any(plan.approval == approval for plan in permit.approved):
+            return None
+        return self._ask_for_approval(name, merge, permit, result)
+
+    def _ask_for_approval(
+        self, name: str, merge: Merge, permit: ApplyPermit, plan: ShownPlan
+    ) -> StackProgress:
+        receipts, is_removed = merge.receipts[name], merge.is_removed(name)
         other = merge.overtaken_by.get(name)
-        if other and not receipts and merge.approvals.differs_only_in_files(name, result.digests):
+        if permit.cut_off_apply:
+            reason = _CUT_OFF
+        elif permit.begun:
+            reason = "the failed apply has left other changes than the approved ones"
+        elif other and not receipts and merge.approvals.differs_only_in_files(name, plan.digests):
             reason = (
                 f"its changes are the reviewed ones, but pull request {other} changed its files"
             )
-        reason = _CUT_OFF if cut_off else reason
-        self.log(f"\n{name}\n{result.text}")
-        self._waiting[name] = WaitingPlan(name, receipts, reason, result)
-        return StackProgress(
-            StackState.NEEDS_APPROVAL, f"{reason} (plan {make_code(name, result.digests)})"
-        )
+        else:
+            reason = merge.approvals.explain_refusal(name, receipts, is_removed=is_removed)
+        self.log(f"\n{name}\n{plan.text}")
+        waiting = self._waiting[name] = WaitingPlan(name, receipts, reason, plan, is_removed)
+        return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
 
-    async def _announce(self, name: str, merge: Merge, plan: PlanDigests) -> None:
+    async def _announce(
+        self, name: str, merge: Merge, plan: PlanDigests, patterns: tuple[ChangePattern, ...]
+    ) -> None:
         """Record that an apply starts, so that the next run knows if this one is killed."""
         await self._use_up_approvals(name, merge)  # if this fails, nothing is applied
-        self._started[name] = plan
-        self._outcomes[name] = StackProgress(StackState.RUNNING)
+        self._started[name] = FailedApply(plan.approval, merge.receipts[name] + 1, patterns)
+        is_posted = any(item.plan == plan for item in merge.approvals.confirmed)
+        label = make_code(name, plan) if is_posted else "as reviewed"
+        self._outcomes[name] = StackProgress(StackState.RUNNING, plan=label)
         self._open_applies[name] = token_hex(4)
         await self._try_to_report(merge)
 
@@ -182,7 +250,7 @@ class ApplyRun:
         number, outcomes = merge.discussion.pull.number, self._list_outcomes(merge)
         marker = f"<!-- foretell apply {digest('apply1', merge.signer.scope)[-32:]} -->"
         finished = {name: outcome for name, outcome in outcomes.items() if outcome.is_finished}
-        record = ApplyRecord(
+        progress = ApplyRecord(
             finished,
             len(finished) == len(outcomes),
             _select_targets(self._open_applies, merge),
@@ -190,6 +258,7 @@ class ApplyRun:
         )
 
         def format_body(limit: int) -> str:
+            record = shrink_progress(progress, limit // 2)
             text = format_progress_comment(
                 outcomes, record, self.client.job_url, limit - MARKER_LENGTH
             )
@@ -209,11 +278,11 @@ class ApplyRun:
 
     async def _post_plans(self, merge: Merge) -> None:
         comments = self.client.get_comments(merge.discussion.pull.number)
-        for name, waiting in _select_targets(self._waiting, merge).items():
-            if not merge.approvals.is_pending(name, waiting.plan.digests, waiting.receipts):
-                body = format_plan_comment(
-                    waiting, merge.signer, self.client.job_url, COMMENT_LIMIT
-                )
+        waiting = _select_targets(self._waiting, merge)
+        in_order = [waiting[name] for name in self._outcomes if name in waiting]
+        for plans in group_plans(in_order, COMMENT_LIMIT):
+            if not merge.approvals.is_pending(plan.approval for plan in plans):
+                body = format_plan_comment(plans, merge.signer, self.client.job_url, COMMENT_LIMIT)
                 await retry_request(partial(comments.create, body))
 
 

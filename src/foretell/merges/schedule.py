@@ -24,6 +24,7 @@ class StackState(StrEnum):
     APPLIED = "Applied"
     UP_TO_DATE = "Up to date"
     SKIPPED = "Skipped"
+    GUESSED = "Skipped as a guess"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,8 @@ class StackProgress:
     state: StackState
     detail: str = ""
     is_state_saved: bool = False
+    plan: str = ""
+    """Names the plan that the run has applied, has tried to apply, or asks to approve."""
 
     @property
     def is_finished(self) -> bool:
@@ -50,6 +53,8 @@ class ShownPlan:
     digests: PlanDigests
     text: str
     notes: tuple[str, ...] = ()
+    changes_outputs: bool = False
+    apply_command: str = ""
 
 
 def name_stacks(invocations: Sequence[tuple[str, str, str, str]]) -> list[str]:
@@ -107,11 +112,21 @@ def sort_stacks(graph: Graph) -> list[str]:
 def find_obstacles(name: str, graph: Graph, outcomes: Mapping[str, StackProgress]) -> list[str]:
     """Return the stacks that hold up a stack. Those that only wait for others aren't named."""
     earlier = list_reachable([name], graph) & outcomes.keys()
+    passive = StackState.HELD, StackState.GUESSED
     unfinished = (other for other in earlier if not outcomes[other].is_finished)
-    return sorted(other for other in unfinished if outcomes[other].state is not StackState.HELD)
+    return sorted(other for other in unfinished if outcomes[other].state not in passive)
 
 
-def choose_apply_exit_code(outcomes: Collection[StackProgress]) -> int:
-    """Return 0 if all stacks are finished, 2 if only approvals are missing, and otherwise 1."""
-    states = {outcome.state for outcome in outcomes if not outcome.is_finished}
-    return 1 if states - {StackState.NEEDS_APPROVAL, StackState.HELD} else 2 if states else 0
+def choose_apply_exit_code(
+    own: Collection[StackProgress], others: Collection[StackProgress] = ()
+) -> int:
+    """Return 0 if the job's `own` stacks are finished, 2 if they only lack approvals, or else 1.
+
+    The stacks of other pull requests fail the job only if they fail, or if the job is stopped.
+    """
+    waiting = {StackState.NEEDS_APPROVAL, StackState.HELD}
+    own_states = {outcome.state for outcome in own if not outcome.is_finished}
+    other_states = {outcome.state for outcome in others if not outcome.is_finished}
+    if own_states - waiting or other_states - waiting - {StackState.GUESSED}:
+        return 1
+    return 2 if own_states else 0

@@ -221,7 +221,7 @@ class StackApplier:
                 return StackProgress(StackState.SKIPPED, f"{error.message}: apply it yourself")
             return StackProgress(StackState.FAILED, error.message)
         if outcome.unapproved:
-            return _show_plan(outcome.unapproved, rules)
+            return _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
         return describe_result(outcome.result, outcome.completed)
 
     async def _run(
@@ -291,17 +291,25 @@ def _identify(context: DispatchContext) -> tuple[str, str, str, str]:
     return str(parts[0]), str(parts[1]), str(parts[2]), context.agent.name
 
 
-def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules) -> ShownPlan:
+def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:
     plan, run = unapproved.plan, StackRun(EXIT_CODE_CHANGES, b"", unapproved.installation, "")
     shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
     findings = (finding.message.partition("\n")[0] for finding in shown.result.findings)
-    return ShownPlan(unapproved.digests, shown.result.diff or "", (*shown.notes, *findings))
+    return ShownPlan(
+        unapproved.digests,
+        shown.result.diff or "",
+        (*findings, *shown.notes),
+        changes_outputs=not all(output.is_no_op for output in plan.outputs),
+        apply_command=apply_command,
+    )
 
 
 def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackProgress:
     """Return what has become of a stack whose plan needed no further approval."""
     if error := result.error:
-        if error.step in (EXCLUDED, NO_STATE):
+        if error.step == NO_STATE:
+            return StackProgress(StackState.GUESSED, error.tail)
+        if error.step == EXCLUDED:
             return StackProgress(StackState.SKIPPED, error.tail)
         hint = _LOCK_HINT if _LOCK_ERROR in error.tail else ""
         if error.kind is ErrorKind.INTERRUPTED:

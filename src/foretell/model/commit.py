@@ -1,11 +1,11 @@
 """The report of a commit: the plans of all deployments, and an account of each changed file."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 
-from foretell.model.plan import CommitRef, PlanStatus, TargetId
+from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     Conclusion,
@@ -108,6 +108,12 @@ class CommitReport:
     """The address on the forge to which a path is appended to see that file of the head."""
     risk: Risk | None = None
     """None unless the changed files are known."""
+    is_whole: bool = field(default=True, compare=False)
+    """False if the plan leaves out some deployments."""
+    change_digest: str = field(default="", compare=False, repr=False)
+    """In a CI job that is blocked: a digest of the changed files' contents. A squash keeps it."""
+    approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
+    """The approvals of its results, including those that blocked targets withhold. Never shown."""
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":

@@ -146,7 +146,7 @@ class PullRequestComment:
 
 
 class Vote(StrEnum):
-    """The reactions that decide about a posted plan."""
+    """The reactions that decide about posted plans, or about an override."""
 
     APPROVE = "🚀"
     SKIP = "👎"

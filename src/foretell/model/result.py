@@ -425,6 +425,8 @@ class Evidence:
     compared: ComparedRevisions = NOT_COMPARED
     """The commits that were rendered. The engine adds the baseline, unless the agent has."""
     phases: tuple[Phase, ...] = ()
+    apply_command: str = ""
+    """The command that applies the target without a pull request, or "" if there is none."""
 
 
 NO_EVIDENCE = Evidence()

@@ -122,6 +122,12 @@ class Verdict:
             return True
         return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
 
+    def list_digests(self) -> frozenset[str]:
+        """Return a short digest of each denial, and at least one. They cover the rule's version."""
+        rule = self.policy, self.rule, self.rule_digest, self.status
+        messages = [denial.message for denial in self.denials] or [""]
+        return frozenset(digest("verdict1", rule, message)[-32:] for message in messages)
+
 
 def find_rules(
     policies: Iterable[Policy], scope: Mapping[str, Any], matches: SelectorMatcher

@@ -29,13 +29,13 @@ _DEPLOYMENT_INPUT = re.compile(
 """A chart reads all files in its folder, but a script there may also run elsewhere."""
 
 
-def assess_risk(report: CommitReport, *, is_whole: bool = True) -> Risk:
-    """Return the worst risk that fits. Unless it `is_whole`, the report omits some deployments."""
+def assess_risk(report: CommitReport) -> Risk:
+    """Return the worst risk that fits."""
     if report.choose_exit_code(allow_empty=True):
         return Risk.BLOCKED
     targets = select_affected(report.targets)
     risks = {*map(_assess_file, report.files), *map(_assess_target, targets)}
-    if not is_whole:
+    if not report.is_whole:
         risks.add(Risk.UNKNOWN)
     if report.inventory_changes or not _change_only_versions(targets):
         risks.add(Risk.REVIEW)

@@ -10,8 +10,8 @@ import structlog
 
 from foretell.cli.app import run
 from tests.canary import assert_absent
-from tests.real.action_runner import read_documented_workflow
 from tests.real.gitea_server import VISITOR, Gitea, GiteaJob, GiteaRepository
+from tests.real.workflows import read_documented_workflow
 
 CANARY = "canary-of-the-database"
 PLAN_KEY = "canary-plan-key-" + "k" * 16
@@ -99,6 +99,7 @@ def test_drift_is_found_reported_and_resolved(
     assert issue["title"] == "Drift in 1 of 2 targets"
     assert f"Opened {issue['html_url']}" in process.stdout
     assert "zone-b" in issue["body"]
+    assert "foretell apply network --key-env FORETELL_PLAN_KEY --expect-plan" in issue["body"]
     assert "terraform_data.database" not in issue["body"].replace("\\", "")
     assert "Not checked: Web." in issue["body"]
     for secret in (CANARY, PLAN_KEY, job.context["token"], "p2:"):

@@ -109,6 +109,16 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
     assert pull.merge() == ""
 
 
+def test_a_new_target_branch_starts_a_job(repository: GiteaRepository) -> None:
+    gitea, pulls = repository.gitea, f"{repository.path}/pulls"
+    repository.push("other", {"README.md": ""})
+    repository.push("feature", paint("blue"))
+    gitea.call("POST", pulls, title="Paint", head="feature", base="other")
+    gitea.call("PATCH", f"{pulls}/1", base="main")
+    job = repository.take_job()
+    assert job.context["base_ref"] == "main"
+
+
 def test_a_pull_request_without_a_branch_is_treated_as_a_fork(repository: GiteaRepository) -> None:
     head = repository.push("visit", paint("blue"), agit=True)
     job = repository.take_job()

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.canary import assert_absent
-from tests.real.action_runner import read_documented_variables, read_documented_workflow
 from tests.real.gitea_server import REVIEWER, Gitea
+from tests.real.workflows import read_documented_variables, read_documented_workflow
 
 SECRETS = {
     "PLAN_KEY": "canary-plan-key-" + "k" * 16,

@@ -3,8 +3,9 @@
 import fcntl
 import os
 import re
+import shlex
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -73,7 +74,7 @@ NEW_FIREWALL = """\
 resource "terraform_data" "first" {}
 resource "terraform_data" "new" {
   count      = fileexists("FOLDER/absent") ? 0 : 1
-  depends_on = [terraform_data.first]
+  input      = { first = terraform_data.first.id, level = fileexists("FOLDER/admin") }
   lifecycle {
     precondition {
       condition     = terraform_data.first.id == "" ? true : !fileexists("FOLDER/broken")
@@ -134,6 +135,18 @@ class GithubShop:
         pull.reviews.append(("kim", "APPROVED", pull.sha, later))
         stacks.git("switch", "-qC", "main", "origin/main")
 
+    def plan_again(self, number: int, edits: Mapping[str, str], code: int = 0) -> str:
+        """Push a commit to a pull request, run its job, and return all comments."""
+        stacks, pull = self.shop.stacks, self.fake.pull(self.fake.repo("acme/shop"), number)
+        stacks.git("switch", "-q", f"pull-{number}")
+        for name, text in edits.items():
+            stacks.write(name, text)
+        pull.sha = stacks.commit()
+        write_event(self.event, pull.sha, number=number)
+        self.shop.run("plan --local --comment", code)
+        stacks.git("switch", "-q", "main")
+        return "".join(self.read(number))
+
     def merge(self, number: int, method: str = "--no-ff") -> str:
         self.shop.stacks.git("merge", "--no-commit", method, f"pull-{number}")
         pull = self.fake.pull(self.fake.repo("acme/shop"), number)
@@ -161,7 +174,7 @@ def shop(real_program, cache_with_opa: Path, tmp_path: Path, monkeypatch, capfd)
     stacks, program = StackRepository(tmp_path / "shop", tmp_path / "states"), real_program("tofu")
     stacks.create(["dev"])
     monkeypatch.chdir(stacks.folder)
-    for name in ("GITHUB_ACTIONS", "GITEA_ACTIONS", "GITLAB_CI"):
+    for name in ("GITHUB_ACTIONS", "GITHUB_SHA", "GITEA_ACTIONS", "GITLAB_CI"):
         monkeypatch.delenv(name, raising=False)
     for name, value in {
         "FORETELL_TERRAFORM": program,
@@ -211,7 +224,10 @@ def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(
     assert "| app / dev / main | Waiting | for network / dev / main |" in github.read(2)[1]
 
     stacks.git("switch", "--detach", first)  # an old job applies the tip too
-    assert "Pull request 2: 1 to approve, 1 waiting, 1 applied." in shop.run("apply", 2)
+    output = shop.run("apply")
+    assert "Pull request 2: 1 to approve, 1 waiting, 1 applied." in output
+    assert "warning: pull request 2 isn't fully applied" in output
+    stacks.git("switch", "main")
     _, report, posted = github.read(2)
     assert "didn't show its whole plan" in report
     assert "terraform_data.database must be replaced" in posted
@@ -238,7 +254,7 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
     github.merge(4)
     stacks.replace(NETWORK_MODULE, '"platform"', '"pushed"')
     github.push()
-    output = shop.run("apply", 2)
+    output = shop.run("apply")
     assert "has no pull request, so its changes aren't applied" in output
     assert "Pull request 4: 1 to approve.\nPull request 3: 2 to approve." in output
     assert "has no signed and unedited plan" in github.read(4)[1]
@@ -269,7 +285,9 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert state.read_text() == before
     assert "The cloud is down." in shop.run("apply", 1)
     assert re.search(r"Done before the error: .*first \(creation\)", github.read(1)[1])
-    broken.unlink()
+    admin = broken.rename(folder / "admin")
+    assert "the failed apply has left other changes" in shop.run("apply", 2)
+    admin.unlink()
     assert "Applied: 1 added, 0 changed, 0 destroyed" in shop.run("apply")
 
     state.write_text(before)
@@ -301,8 +319,10 @@ def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
     github.merge(2)
     shop.run("apply", 2)
     _, report, request = github.read(2)
-    assert "| dns / east / main | Waiting | for dns / west / main |" in report
+    assert "2 stacks: 2 to approve" in report
     assert "its changes are the reviewed ones, but pull request 1 changed its files" in request
+    github.react(2)
+    assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
 
 
 def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_from_a_rule(
@@ -415,7 +435,7 @@ def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
     github.open(1)
     assert github.read(1)[0].count("found no state for it") >= 2
     github.merge(1)
-    assert "1 applied, 2 skipped" in shop.run("apply")
+    assert "1 applied, 2 skipped as a guess" in shop.run("apply", 1)
     assert sorted(path.name for path in stacks.states.glob("[a-z]*")) == ["live"]
 
 
@@ -551,3 +571,55 @@ def test_a_pointer_of_git_lfs_is_neither_planned_nor_applied(
     github.open(1, is_planned=False)
     github.merge(1)
     assert "Git LFS" in shop.run("apply", 1)
+
+
+def test_a_review_survives_a_push_only_with_the_same_plan(shop: Shop, github: GithubShop) -> None:
+    use_only_dns(shop, DISCOVERY, "")
+    github.push()
+    shop.append(DNS, OLD_FIREWALL)
+    github.open(1)
+    assert "The merge applies the Terraform changes" in github.read(1)[0]
+    assert "still counts" in github.plan_again(1, {})
+    github.merge(1, "--squash")
+    assert "(plan as reviewed)" in shop.run("apply")
+
+    shop.append(DNS, OLD_FIREWALL.replace("old", "new"))
+    github.open(2)
+    comment = github.plan_again(2, {"live/dev/dns/more.tf": "# no effect"})
+    assert "The review of kim doesn't count" in comment
+    github.merge(2)
+    shop.run("apply", 2)
+    check_emergency(shop, github.read(2)[-1])
+
+
+def check_emergency(shop: Shop, comment: str) -> None:
+    """Run the commands of the comment, without the key of the jobs."""
+    _, plan, apply = comment.partition("```sh\n")[2].partition("```")[0].splitlines()
+    shop.setenv("FORETELL_PLAN_KEY", "the key of the person on call" * 2)
+    output = shop.run(" ".join(shlex.split(plan, comments=True)[1:]))
+    (approval,) = re.findall(r"p2:\w{64}", output)
+    variable, _, arguments = apply.partition(" foretell ")
+    shop.setenv(*variable.split("="))
+    assert "1 added" in shop.run(arguments.replace("HASH", approval))
+    shop.setenv("FORETELL_PLAN_KEY", KEY)
+    assert "1 up to date" in shop.run("apply")
+
+
+def test_an_overridden_rule_lets_only_that_plan_be_applied(shop: Shop, github: GithubShop) -> None:
+    flag = shop.stacks.folder.parent / "flag"
+    guard = GUARD.replace("canary-Zq81-subnet", "a") + "    overrides: {role: planner}\n"
+    use_only_dns(shop, f"{DISCOVERY}\n{guard}", "")
+    github.push()
+    attributes = f'triggers_replace = "a"\n input = fileexists("{flag}")'
+    shop.append(DNS, f'resource "terraform_data" "a" {{\n {attributes}\n}}\n')
+    github.open(1, is_planned=False)
+    github.plan_again(1, {}, 3)
+    github.react(1)
+    assert "overridden by kim" in github.plan_again(1, {})
+    github.merge(1)
+    shop.run("apply", 2)  # an override is no approval
+    github.react(1)
+    flag.touch()
+    assert "rules block this plan" in shop.run("apply", 1)
+    flag.unlink()
+    assert "1 applied" in shop.run("apply")

@@ -91,7 +91,7 @@ async def test_an_edit_voids_the_plan_even_if_it_is_invisible_or_undone(attack: 
 async def test_a_writer_can_neither_make_an_approval_nor_erase_its_receipt(attack: Attack) -> None:
     def format_comment(name: str) -> str:
         waiting = WaitingPlan(name, 0, "it differs", ShownPlan(PLAN, "+ a\n"))
-        return format_plan_comment(waiting, SIGNER, "", 10_000)
+        return format_plan_comment([waiting], SIGNER, "", 10_000)
 
     posted = await attack.client.get_comments(1).create(format_comment("db"))
     stop = attack.call("POST", "issues/1/comments", REVIEWER, body="Stop")["id"]

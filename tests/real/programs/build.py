@@ -155,6 +155,8 @@ PROGRAMS: Mapping[str, Program] = {
         FromSystem(_search_path("terraform"), "HashiCorp's package terraform"),
         ("version",),
     ),
+    "act": _from_channel("act", "--version"),
+    "zizmor": _from_channel("zizmor", "--version"),
     "actionlint": _from_channel("actionlint", "-version"),
     "promtool": Program(
         "system", FromSystem(_search_path("promtool"), "the package prometheus"), ("--version",)

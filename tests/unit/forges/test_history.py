@@ -11,8 +11,9 @@ from foretell.forges.github.history import GithubHistory
 from foretell.forges.gitlab.ci import GitlabProject
 from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
+from foretell.forges.pipeline import JobTrigger
 from foretell.merges.records import PlanRecord, RecordSigner
-from foretell.model.pull_request import MergedPullRequest, Vote
+from foretell.model.pull_request import Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
@@ -50,7 +51,7 @@ async def test_gitlab_keeps_a_signed_note_and_tells_a_reaction_from_an_edit() ->
     body = signer.attach(PlanRecord("head", True, {}), "marker\r\n/merge \n\n")
     options = HttpOptions({"PRIVATE-TOKEN": gitlab.TOKEN}, transport=httpx.ASGITransport(fake.app))
     async with HttpClient(f"{API}/api/v4", options) as http:
-        project = GitlabProject(Gitlab(http), f"projects/{gitlab.PROJECT}", "")
+        project = GitlabProject(Gitlab(http), f"projects/{gitlab.PROJECT}", "", JobTrigger())
         writer = CommentWriter(project.get_comments(gitlab.IID), "marker", is_signed=True)
         id = await writer.write(None, lambda _: body)
         assert id
@@ -84,5 +85,5 @@ async def test_reviews_on_gitea_have_pages_but_no_link() -> None:
 
     async with HttpClient(API, HttpOptions(transport=httpx.MockTransport(respond))) as http:
         client = Github(http, TokenAuth(http, "token"), FakeRateLimiter(), ManualClock())
-        reviews = await GiteaHistory(client, REPO).list_reviews(MergedPullRequest(7, "", SHA, SHA))
+        reviews = await GiteaHistory(client, REPO).list_reviews(7, "")
     assert len(reviews) == 31

@@ -4,7 +4,6 @@ import random
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 
@@ -14,8 +13,18 @@ from foretell.merges.approvals import (
     read_approvals,
     select_unfinished,
 )
-from foretell.merges.comments import WaitingPlan, format_plan_comment, format_progress_comment
-from foretell.merges.plan_record import _digest_stacks, attach_plan_record
+from foretell.merges.comments import (
+    WaitingPlan,
+    format_plan_comment,
+    format_progress_comment,
+    group_plans,
+)
+from foretell.merges.plan_record import (
+    _find_stacks,
+    attach_plan_record,
+    continue_record,
+    find_same_plans,
+)
 from foretell.merges.records import ApplyRecord, Approval, PlanRecord, RecordSigner
 from foretell.merges.schedule import (
     ShownPlan,
@@ -90,7 +99,7 @@ def report(state: StackState) -> str:
 
 SIGNED = SIGNER.attach(RECORD, "<!-- foretell 1a 2b -->\nthe plan\n```\n--> @\u200bkim <!--\n```\n")
 WAITING = WaitingPlan("app", 2, "it differs", ShownPlan(OTHER_PLAN, "+ a\n"))
-POSTED = comment(format_plan_comment(WAITING, SIGNER, "", 65_536), minute=5)
+POSTED = comment(format_plan_comment([WAITING], SIGNER, "", 65_536), minute=5)
 
 
 def test_a_review_approves_the_complete_plans_but_no_destroy() -> None:
@@ -172,7 +181,7 @@ def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
     others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
     approvals = decide([POSTED], [], others)
     assert (approvals.skipped, approvals.confirmed) == ({}, [])
-    assert approvals.is_pending("app", OTHER_PLAN, 2)
+    assert approvals.is_pending([WAITING.approval])
 
 
 def test_approvals_expire_and_the_plan_is_posted_again() -> None:
@@ -196,11 +205,11 @@ def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
     assert {len(plan.changes) for plan in reviewed.values()} == {0, 2}
 
 
-def test_a_stack_whose_config_changes_is_recorded_once(tmp_path: Path) -> None:
+def test_a_stack_whose_config_changes_is_recorded_once() -> None:
     target = make_target("prod", "eu", make_invocation(agent=replace(ARGO, type="terraform")))
     target = replace(target, resource_name="eu (base config)")  # the name decides nothing
     plan = Scenario([target, replace(target, is_base_config=True)]).report()
-    names = list(_digest_stacks(CommitReport("", (plan,)), tmp_path, KEY))
+    names = list(_find_stacks(CommitReport("", (plan,))))
     assert names == [f"{plan.deployment_slug} / prod / eu"]
 
 
@@ -275,3 +284,85 @@ def test_a_long_report_keeps_its_record_and_its_failures() -> None:
     progress = Discussion.read(PULL, [comment(body)], SIGNER).progress
     assert progress
     assert (len(progress.finished), progress.is_complete) == (500, False)
+
+
+def push(
+    shown: Sequence[PullRequestComment], head: str, minute: int, plan: PlanDigests = PLAN
+) -> list[PullRequestComment]:
+    """Return the comments after the job of another commit."""
+    record = PlanRecord(head, True, {"db": plan, "app": None})
+    if previous := find_same_plans(record, SIGNER, shown):
+        record = continue_record(record, *previous)
+    return [comment(SIGNER.attach(record, "the plan"), minute)]
+
+
+@pytest.mark.parametrize("commit", ["first", "second", "head"])
+def test_a_review_lasts_while_the_plans_stay_the_same(commit: str) -> None:
+    comments = push(push(push([], "first", 1), "second", 3), "head", 5)
+    approval = review(commit=commit)
+    assert decide(comments, [approval]).reviewed == {"db": PLAN}
+    assert not decide(comments, [approval, review(state=DISMISSED)]).reviewed
+    assert not decide(comments, [approval], cutoff=3).reviewed
+    assert not decide(comments, [review(commit=commit, minute=1)]).reviewed
+
+
+FIRST = push([], "first", 0)
+DECOY = push(FIRST, "decoy", 1, OTHER_PLAN)
+ABUSES = {
+    "another plan was shown in between": DECOY,
+    "both plans were shown": [*FIRST, *DECOY],
+    "the plan was edited or hidden": [replace(FIRST[0], is_edited=True)],
+    "the plan was deleted": [],
+    "a stack was added": [comment(SIGNER.attach(PlanRecord("first", True, {"db": PLAN}), ""), 0)],
+}
+
+
+@pytest.mark.parametrize("abuse", ABUSES)
+@pytest.mark.parametrize("commit", ["first", "decoy", "head"])
+def test_an_author_cannot_move_a_review_to_another_plan(abuse: str, commit: str) -> None:
+    assert not decide(push(ABUSES[abuse], "head", 5), [review(commit=commit)]).reviewed
+
+
+def test_the_review_of_a_commit_whose_job_was_canceled_does_not_count() -> None:
+    assert not decide(push(FIRST, "head", 5), [review(commit="decoy")]).reviewed
+
+
+def test_plans_share_a_comment_only_if_it_shows_them_whole() -> None:
+    sizes = [10, 4_000, 4_000, 20_000, 4_000, 10]
+    plans = [
+        replace(WAITING, name=str(n), plan=ShownPlan(PLAN, "+ line\n" * size + f"+ end {n}\n"))
+        for n, size in enumerate(sizes)
+    ]
+    plans.append(replace(WAITING, name="6", is_removed=True))
+    groups = group_plans(plans, 65_536)
+    assert ["".join(plan.name for plan in group) for group in groups] == ["012", "45", "3", "6"]
+    body = format_plan_comment(groups[0], SIGNER, "", 65_536)
+    assert all(plan.plan.text in body for plan in groups[0])
+    assert len(decide([comment(body, 5)], [], [react()]).confirmed) == 3
+
+
+@pytest.mark.parametrize(
+    ("state", "if_own", "if_other"),
+    [
+        (StackState.NEEDS_APPROVAL, 2, 0),
+        (StackState.GUESSED, 1, 0),
+        (StackState.FAILED, 1, 1),
+        (StackState.SKIPPED, 0, 0),
+    ],
+)
+def test_another_pull_request_fails_the_job_only_if_its_apply_fails(
+    state: StackState, if_own: int, if_other: int
+) -> None:
+    assert choose_apply_exit_code([StackProgress(state)], []) == if_own
+    assert choose_apply_exit_code([], [StackProgress(state)]) == if_other
+
+
+def test_rejecting_an_outdated_plan_does_not_skip_its_stack() -> None:
+    assert not decide([POSTED, comment(POSTED.body, 6)], [], [react(vote=Vote.SKIP)]).skipped
+
+
+def test_an_override_expires() -> None:
+    record = PlanRecord("head", True, RECORD.stacks, "", {"db": ("denial",)}, at(1))
+    comments = [comment(SIGNER.attach(record, "the plan"))]
+    assert decide(comments).overridden
+    assert not decide(comments, cutoff=2).overridden

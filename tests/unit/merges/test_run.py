@@ -1,6 +1,7 @@
 """Which pull requests a run finds, and what it remembers for the next one. No Terraform runs."""
 
 import asyncio
+import re
 import subprocess
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
@@ -123,7 +124,7 @@ class Project:
             plan = PlanDigests(permit.cut_off_apply.encode())
             if plan not in (*permit.approved, permit.begun):
                 return ShownPlan(plan, f"+ {target.name}")
-            await permit.announce(plan)
+            await permit.announce(plan, ())
             if result is None:
                 raise Killed
             return result
@@ -159,7 +160,7 @@ class Project:
     async def list_receipts(self, commit: str) -> set[str]:
         return {receipt for other, receipt in self.receipts if other == commit}
 
-    async def list_reviews(self, pull: MergedPullRequest) -> list[PullRequestReview]:
+    async def list_reviews(self, number: int, head: str) -> list[PullRequestReview]:
         return [PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)]
 
     async def can_write(self, login: str, number: int) -> bool:
@@ -324,3 +325,15 @@ async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) 
     merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
     await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), 2).execute()
     assert (len(counts), max(counts)) == (4, 2)
+
+
+async def test_one_reaction_approves_all_environments_in_their_order(project: Project) -> None:
+    thread = await project.merge("a-dev", "b-test", "c-staging", "d-prod", is_planned=False)
+    assert await project.apply() == await project.apply() == {1: ["Needs approval"] * 4}
+    assert len(thread.comments) == 2
+    thread.confirm()
+    assert await project.apply(FAILED) == {1: ["Failed", "Waiting", "Waiting", "Waiting"]}
+    assert await project.apply() == {1: ["Applied"] * 4}
+    codes = re.findall(r"Plan (\w{8}):", thread.find("reacts").body)
+    assert len(codes) == 4
+    assert all(f"| {code} |" in thread.find("Foretell Apply").body for code in codes)

@@ -1,6 +1,7 @@
 """`foretell apply` without a hash: apply the merged pull requests of this CI job's branch."""
 
 import os
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -14,15 +15,16 @@ from foretell.cli.runner import log
 from foretell.cli.signals import make_stop_event
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
-from foretell.forges.pipeline import retry_request
+from foretell.forges.pipeline import JobTrigger, retry_request
 from foretell.forges.registry import open_repository
 from foretell.gate.local import locate_inventory, read_origin
 from foretell.merges.comments import summarize_outcomes
-from foretell.merges.finder import MergeFinder
+from foretell.merges.finder import Merge, MergeFinder
 from foretell.merges.records import RecordSigner
 from foretell.merges.run import ApplyRun
-from foretell.merges.schedule import choose_apply_exit_code
+from foretell.merges.schedule import StackProgress, choose_apply_exit_code
 from foretell.merges.stacks import MergedRepository, StackApplier
+from foretell.system.git.changes import list_ancestors
 from foretell.system.settings import make_agent_settings, read_settings
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.local.settings import TerraformSettings
@@ -78,7 +80,33 @@ async def apply_merged(options: MergedApplyOptions) -> int:
             client, merges, applier.apply, log, control.stopping, limits.apply_concurrency
         )
         reports = await run.execute()
+        number = await _find_own_pull_request(client.trigger, merges, root)
+    return _conclude(reports, number)
+
+
+async def _find_own_pull_request(
+    trigger: JobTrigger, merges: Sequence[Merge], root: Path
+) -> int | None:
+    """Return the number of the pull request whose merge or comment has started the job."""
+    if trigger.number is not None:
+        return trigger.number
+    commit = trigger.commit or (await list_ancestors(root, "HEAD", 1))[0]
+    pulls = (merge.discussion.pull for merge in merges)
+    return next((pull.number for pull in pulls if pull.commit == commit), None)
+
+
+def _conclude(reports: Mapping[int, Mapping[str, StackProgress]], own_number: int | None) -> int:
+    """Print a line for each pull request, and return the exit code."""
+    own, others, unfinished = list[StackProgress](), list[StackProgress](), []
     log("")
     for number, outcomes in reports.items():
         typer.echo(f"Pull request {number}: {summarize_outcomes(outcomes)}.")
-    return choose_apply_exit_code([item for report in reports.values() for item in report.values()])
+        if number == own_number:
+            own += outcomes.values()
+            continue
+        others += outcomes.values()
+        if not all(outcome.is_finished for outcome in outcomes.values()):
+            unfinished.append(number)
+    for number in unfinished:
+        log(f"warning: pull request {number} isn't fully applied. Its comments say what to do")
+    return choose_apply_exit_code(own, others)

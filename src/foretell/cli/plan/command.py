@@ -18,7 +18,6 @@ from typer.core import TyperCommand
 
 from foretell.cli.options import (
     DEFAULT_SERVER,
-    EXIT_CHANGES,
     CaFileOption,
     CommandExit,
     ContextLinesOption,
@@ -282,6 +281,12 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     from foretell.model.commit import CommitReport
 
     mode = select_mode(ctx, local=local, argocd=argocd)
+
+    def show(report: CommitReport) -> int:
+        if mode is not PlanMode.SERVER:
+            write_report(report, output)
+        return report.choose_exit_code(detailed=detailed_exitcode, allow_empty=allow_empty)
+
     match mode:
         case PlanMode.LOCAL:
             from foretell.cli.plan.local import LocalPlanOptions, plan_locally
@@ -298,9 +303,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 validates=validate,
             )
             if comment:
-                report = _plan_in_job(replace(local_options, head=head or "HEAD"))
-            else:
-                report = run_with_progress(partial(plan_locally, local_options))
+                raise CommandExit(_plan_in_job(replace(local_options, head=head or "HEAD"), show))
+            report = run_with_progress(partial(plan_locally, local_options))
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
@@ -326,25 +330,18 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             report = CommitReport.from_plan(stored)
             if report.is_computing and not wait:
                 return
-    if mode is not PlanMode.SERVER:
-        write_report(report, output)
-    code = report.choose_exit_code(detailed=detailed_exitcode, allow_empty=allow_empty)
-    if comment:
-        from foretell.cli.plan.comment import comment_on_pull_request
-
-        passed = code in (0, EXIT_CHANGES)
-        asyncio.run(comment_on_pull_request(report, local_options, passed=passed))
-    raise CommandExit(code)
+    raise CommandExit(show(report))
 
 
-def _plan_in_job(options: "LocalPlanOptions") -> "CommitReport":
-    """Plan the pull request of a CI job. A job that only runs Terraform exits instead."""
-    from foretell.cli.plan import comment
+def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], int]") -> int:
+    """Plan and publish the pull request of a CI job, and return the exit code."""
+    from foretell.cli.plan import comment, publish
 
     if folder := comment.find_folder_for_terraform_plans():
         typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, folder)))
-        raise CommandExit(0)
-    return run_with_progress(partial(comment.plan_pull_request, options))
+        return 0
+    report = run_with_progress(partial(comment.plan_pull_request, options))
+    return asyncio.run(publish.publish_pull_request(report, options, show))
 
 
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:

@@ -1,4 +1,4 @@
-"""`foretell plan --local --comment`: plan the pull request of a CI job, and comment on it."""
+"""`foretell plan --local --comment`: plan the pull request of a CI job. See `publish.py` too."""
 
 import os
 from dataclasses import replace
@@ -11,10 +11,9 @@ from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.progress import ProgressCallback
-from foretell.cli.repository import describe_scope
 from foretell.discovery.revisions import find_inventory
-from foretell.errors import AgentRejected, Forbidden, ForetellError, InvalidRequest
-from foretell.forges.pipeline import AttachRecord, CiJob, publish_report
+from foretell.errors import AgentRejected, ForetellError, InvalidRequest
+from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.gate.local import locate_inventory, make_missing_inventory_error, read_origin
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
@@ -22,7 +21,6 @@ from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Source
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.model.summary import PlanReport
-from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
@@ -133,6 +131,10 @@ async def plan_job(
             raise make_missing_inventory_error(options.inventory)
     options = replace(options, pull_request=job.ref, tag=options.tag or head.revision)
     report = await plan_change(change, options, progress, settings, isolation=sandbox)
+    if report.risk is Risk.BLOCKED:
+        from foretell.merges.overrides import digest_change  # slow to import
+
+        report = replace(report, change_digest=digest_change(changes, job.ref.sha))
     return replace(report, base=base.revision, files_url=job.files_url)
 
 
@@ -149,6 +151,8 @@ async def _find_revisions(
     sha = await checkouts.resolve(root, "HEAD" if options.head == WORKTREE else options.head)
     parents = await read_parents(root, sha)
     is_merge = parents[1:] == [job.ref.sha]
+    if is_merge and job.may_have_old_merge:  # the other branch's rules must not judge the change
+        sha, is_merge = job.ref.sha, False
     if not is_merge and sha not in (job.ref.sha, job.pipeline_sha):
         raise InvalidRequest(
             f"{options.head} is at {sha[:12]}, which is neither the head of the pull request"
@@ -193,47 +197,3 @@ async def _choose_newest(root: Path, commits: list[str]) -> str:
     if len(set(commits)) > 1 and await find_merge_base(root, *commits) == commits[0]:
         return commits[-1]
     return commits[0] if commits else ""
-
-
-async def comment_on_pull_request(
-    report: CommitReport, options: LocalPlanOptions, *, passed: bool
-) -> None:
-    """Write the job's summary, the comment, the check and the step's outputs.
-
-    Raises ForetellError if that fails. For a pull request from a fork, whose token is read-only, it
-    prints a warning instead.
-    """
-    _append_to_job_file("GITHUB_STEP_SUMMARY", f"{format_commit_comment(report)}\n")
-    settings, scope = read_settings(), describe_scope(options.inventory, options.deployment)
-    async with open_pull_request(settings, os.environ) as client:
-        attach = _prepare_record(report, client.job, scope, settings, passed=passed)
-        try:
-            if await publish_report(client, report, scope, passed=passed, attach_record=attach):
-                queue = "the merge queue's check for " if client.job.is_queued else ""
-                message = f"Updated {queue}pull request {client.job.ref.pr_number}."
-            else:
-                message = "warning: not commenting, because the pull request has a newer commit"
-        except Forbidden:
-            if not (write := client.job.refused_write):
-                raise
-            message = f"warning: cannot {write}, because jobs for forks have a read-only token"
-    typer.echo(message, err=True)
-    _append_to_job_file("GITHUB_OUTPUT", f"risk={report.risk}\ncommit={client.job.ref.sha}\n")
-
-
-def _append_to_job_file(variable: str, text: str) -> None:
-    if path := os.environ.get(variable):
-        with open(path, "a", encoding="utf-8") as file:
-            file.write(text)
-
-
-def _prepare_record(
-    report: CommitReport, job: CiJob, scope: str, settings: Settings, *, passed: bool
-) -> AttachRecord | None:
-    """Return what adds the record for `foretell apply`, or None without a key or a stack."""
-    agent_settings = make_agent_settings(settings, trusted=False)
-    if not agent_settings.get(TerraformSettings).plan_key:
-        return None
-    from foretell.merges.plan_record import prepare_plan_record  # slow to import
-
-    return prepare_plan_record(report, job.ref, scope, agent_settings, passed=passed)

@@ -17,6 +17,7 @@ from foretell.forges.github.ci import (
     read_workflow_job,
     read_workflow_repository,
     read_workflow_token,
+    read_workflow_trigger,
 )
 from foretell.forges.github.client import Github
 from foretell.forges.pipeline import CiSystem, require_env
@@ -38,7 +39,7 @@ async def open_pull_request(
     if job.refused_write:  # unlike on GitHub, a fork's token can comment
         job = replace(job, refused_write="set the commit status")
     async with open_repository(settings, environ) as client:
-        yield GithubPullRequest(replace(job, url=client.job_url), client.github, "foretell")
+        yield GithubPullRequest(replace(job, url=client.job_url), client)
 
 
 @asynccontextmanager
@@ -58,8 +59,8 @@ async def open_repository(
         name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
         auth = TokenAuth(http, token, forge_name=name)
         client = Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name)
-        repository = read_workflow_repository(environ)
-        yield GithubRepositoryClient(client, repository, url, "foretell", GiteaHistory)
+        repository, trigger = read_workflow_repository(environ), read_workflow_trigger(environ)
+        yield GithubRepositoryClient(client, repository, url, "foretell", trigger, GiteaHistory)
 
 
 # Forgejo's runner sets this variable too.

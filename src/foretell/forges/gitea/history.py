@@ -25,5 +25,11 @@ class GiteaHistory(GithubHistory):
         reviews = await self._read_reviews(number)
         return any(review["official"] and read_login(review) == login for review in reviews)
 
+    async def is_admin(self, login: str) -> bool | None:
+        try:
+            return await super().is_admin(login)
+        except Forbidden:
+            return True if login.lower() == self.repository.owner.lower() else None
+
     def _make_query(self, branch: str) -> Mapping[str, str]:
         return {"base_branch": branch, "sort": "recentupdate", "limit": "50"}

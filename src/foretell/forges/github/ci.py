@@ -24,7 +24,8 @@ from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.connection import open_github
 from foretell.forges.github.history import GithubHistory
 from foretell.forges.github.issues import GithubIssues
-from foretell.forges.pipeline import CiJob, CiSystem, require_env
+from foretell.forges.history import MergeHistory
+from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
@@ -83,7 +84,30 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
         url=_read_job_url(environ),
         files_url=_read_files_url(environ, pull),
         refused_write="comment" if is_fork else "",
+        may_have_old_merge=read_event(environ).get("action") == "edited",
+        missing_secrets=_explain_missing_secrets(environ, is_fork=is_fork),
     )
+
+
+def _explain_missing_secrets(environ: Mapping[str, str], *, is_fork: bool) -> str:
+    if is_fork:
+        return (
+            "A job for a fork gets no secrets. To plan with them, review the commit, and push it "
+            "to a branch of this repository."
+        )
+    if environ.get("GITHUB_ACTOR") == "dependabot[bot]":
+        return (
+            "A job that Dependabot starts gets none of the repository's secrets. Save each one "
+            "for it too, with `gh secret set NAME --app dependabot`, and run the job again."
+        )
+    return ""
+
+
+def read_workflow_trigger(environ: Mapping[str, str]) -> JobTrigger:
+    """Return what has started the workflow. Raises InvalidRequest."""
+    if environ.get("GITHUB_EVENT_NAME") == "issue_comment":
+        return JobTrigger(number=read_event(environ)["issue"]["number"])
+    return JobTrigger(commit=environ.get("GITHUB_SHA", ""))
 
 
 def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:
@@ -148,6 +172,7 @@ class GithubRepositoryClient:
     repository: GithubRepository
     job_url: str
     check_prefix: str
+    trigger: JobTrigger
     history_class: type[GithubHistory] = GithubHistory
 
     @property
@@ -165,17 +190,18 @@ class GithubRepositoryClient:
 class GithubPullRequest:
     """Implements `PullRequestClient` for GitHub, with the same code that a server reports with."""
 
-    def __init__(self, job: CiJob, github: Github, check_prefix: str) -> None:
+    def __init__(self, job: CiJob, client: GithubRepositoryClient) -> None:
         assert job.ref.pr_number is not None, "a job has a pull request"
-        self._github = github
-        self._repository = GithubRepository(job.ref.owner, job.ref.repo)
+        self._github = client.github
+        self._repository = client.repository
         self.job = job
-        self.comments: Comments = GithubComments(github, self._repository, job.ref.pr_number)
-        self.check_prefix = check_prefix
+        self.comments = client.get_comments(job.ref.pr_number)
+        self.history: MergeHistory = client.history
+        self.check_prefix = client.check_prefix
 
     async def get_head_sha(self) -> str:
         pull = await self._github.get(self._repository, f"pulls/{self.job.ref.pr_number}")
-        return str(pull["head"]["sha"])
+        return "" if pull.get("merged_at") else str(pull["head"]["sha"])
 
     async def write_check(self, external_id: str, name: str, check: CheckContent) -> None:
         writer = make_check_writer(self._github, self._repository)
@@ -196,7 +222,7 @@ async def open_pull_request(
     """
     job = read_workflow_job(environ)
     async with open_repository(settings, environ) as client:
-        yield GithubPullRequest(job, client.github, client.check_prefix)
+        yield GithubPullRequest(job, client)
 
 
 @asynccontextmanager
@@ -208,7 +234,9 @@ async def open_repository(
     async with open_github(settings, InMemoryRateLimiter(), SystemClock()) as github:
         assert github is not None, "the settings have credentials"
         url, prefix = _read_job_url(environ), settings.github_check_prefix
-        yield GithubRepositoryClient(github, repository, url, prefix)
+        yield GithubRepositoryClient(
+            github, repository, url, prefix, read_workflow_trigger(environ)
+        )
 
 
 CI_SYSTEM = CiSystem(

@@ -26,6 +26,8 @@ _STATES: Final = {
     "REQUEST_CHANGES": ReviewState.CHANGES_REQUESTED,  # Gitea's name
     "DISMISSED": ReviewState.DISMISSED,
 }
+_ADMIN_PERMISSIONS: Final = ("admin", "owner")
+"""Only Gitea has `owner`."""
 _VOTES: Final = {"rocket": Vote.APPROVE, "-1": Vote.SKIP}
 
 
@@ -83,7 +85,10 @@ class GithubHistory:
             if reaction["content"] in _VOTES
         ]
 
-    async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
+    async def get_author(self, number: int) -> str:
+        return read_login(await self.github.get(self.repository, f"pulls/{number}"))
+
+    async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         return [
             PullRequestReview(
                 read_login(review),
@@ -91,12 +96,15 @@ class GithubHistory:
                 review["commit_id"] or "",
                 datetime.fromisoformat(review["submitted_at"]),
             )
-            for review in await self._read_reviews(pull.number)
+            for review in await self._read_reviews(number)
             if review["state"] in _STATES
         ]
 
     async def can_write(self, login: str, number: int) -> bool:
         return await has_write_access(self.github, self.repository, login)
+
+    async def is_admin(self, login: str) -> bool | None:
+        return await _read_permission(self.github, self.repository, login) in _ADMIN_PERMISSIONS
 
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Add a commit status. Unlike a check run, it can't be updated."""
@@ -121,12 +129,16 @@ class GithubHistory:
 
 async def has_write_access(github: Github, repository: GithubRepository, login: str) -> bool:
     """Return whether an account can push to the repository."""
+    # GitHub reports `maintain` as write and `triage` as read.
+    return await _read_permission(github, repository, login) in ("write", *_ADMIN_PERMISSIONS)
+
+
+async def _read_permission(github: Github, repository: GithubRepository, login: str) -> str:
     try:
         collaborator = await github.get(repository, f"collaborators/{login}/permission")
     except NotFound:  # unknown user
-        return False
-    # GitHub reports `maintain` as write and `triage` as read. Only Gitea has `owner`.
-    return collaborator["permission"] in ("write", "admin", "owner")
+        return "none"
+    return str(collaborator["permission"])
 
 
 def read_login(item: Any) -> str:

@@ -33,6 +33,7 @@ from foretell.forges.github.checks import (
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.forge import HeadCommit, find_head
+from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.rollup import TargetRollup, group_parts
@@ -49,6 +50,7 @@ from foretell.report.markdown.comment import (
     format_comment,
 )
 from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.markdown.next_steps import list_server_steps
 from foretell.system.ids import new_id
 
 LEASE_TIMEOUT = timedelta(minutes=3)
@@ -101,7 +103,9 @@ class GithubReporter:
         async with self._open_writer(plan) as writer:
             if writer:
                 is_final = report.status is not PlanStatus.COMPUTING
-                await writer.write_comment(partial(format_comment, report), is_final=is_final)
+                steps = list_server_steps(CommitReport.from_plan(report))
+                format_text = partial(format_comment, report, next_steps=steps)
+                await writer.write_comment(format_text, is_final=is_final)
                 await writer.write_checks(report)
 
     async def report_head(self, plan: Plan) -> None:
@@ -115,8 +119,9 @@ class GithubReporter:
             if head is None:
                 await writer.cancel_checks(is_plan_outdated=True)
                 return
+            steps = list_server_steps(head.report)
             await writer.write_comment(
-                partial(format_commit_comment, head.report, footer=_FOOTER),
+                partial(format_commit_comment, head.report, footer=_FOOTER, next_steps=steps),
                 is_final=not head.report.is_computing,
                 may_create=head.needs_comment,
             )

@@ -12,7 +12,8 @@ from foretell.errors import InvalidRequest
 from foretell.forges.comment import Comments
 from foretell.forges.gitlab.client import TOKEN_HINT, Gitlab, GitlabIssues, Notes
 from foretell.forges.gitlab.history import GitlabHistory
-from foretell.forges.pipeline import CiJob, CiSystem, require_env
+from foretell.forges.history import MergeHistory
+from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
 from foretell.model.plan import CommitRef
 from foretell.model.summary import Conclusion
 from foretell.report.markdown.check import CheckContent
@@ -29,6 +30,7 @@ class GitlabProject:
     gitlab: Gitlab
     path: str
     job_url: str
+    trigger: JobTrigger
     check_prefix: str = "foretell"
 
     @property
@@ -60,9 +62,11 @@ class MergeRequest:
         self._statuses_path = f"projects/{getenv('CI_PROJECT_ID')}/statuses/{self.job.pipeline_sha}"
         self._pipeline_id = int(getenv("CI_PIPELINE_ID"))
         self.comments: Comments = Notes(gitlab, f"{self._path}/notes")
+        self.history: MergeHistory = GitlabHistory(gitlab, f"projects/{project}")
 
     async def get_head_sha(self) -> str:
-        return str((await self._gitlab.send("GET", self._path)).json()["sha"])
+        request = (await self._gitlab.send("GET", self._path)).json()
+        return "" if request.get("state") == "merged" else str(request["sha"])
 
     async def write_check(self, external_id: str, name: str, check: CheckContent) -> None:
         status = {
@@ -130,7 +134,8 @@ async def open_project(
     )
     async with HttpClient(require_env(environ, "CI_API_V4_URL"), options) as http:
         path = f"projects/{require_env(environ, 'CI_PROJECT_ID')}"
-        yield GitlabProject(Gitlab(http), path, environ.get("CI_JOB_URL", ""))
+        trigger = JobTrigger(commit=environ.get("CI_COMMIT_SHA", ""))
+        yield GitlabProject(Gitlab(http), path, environ.get("CI_JOB_URL", ""), trigger)
 
 
 def _read_job(environ: Mapping[str, str]) -> CiJob:

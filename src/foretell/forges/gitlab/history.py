@@ -22,6 +22,7 @@ from foretell.model.pull_request import (
 )
 
 _DEVELOPER: Final = 30
+_MAINTAINER: Final = 40
 _VOTES: Final = {"rocket": Vote.APPROVE, "thumbsdown": Vote.SKIP}
 
 
@@ -79,18 +80,21 @@ class GitlabHistory:
             if emoji["name"] in _VOTES
         ]
 
-    async def list_reviews(self, pull: MergedPullRequest) -> Sequence[PullRequestReview]:
+    async def get_author(self, number: int) -> str:
+        return str((await self._get(f"/merge_requests/{number}"))["author"]["username"])
+
+    async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         """Return the reviews that stand.
 
         GitLab doesn't say which commit was approved, so each review names the head. An approval
         counts only if it's newer than the plan of that head anyway. Its time is in a system note.
         """
-        path = f"/merge_requests/{pull.number}"
+        path = f"/merge_requests/{number}"
         approvals = (await self._get(f"{path}/approvals"))["approved_by"]
         approvers = {approval["user"]["username"] for approval in approvals}
         events = [
             (note["author"]["username"], ReviewState.APPROVED, note["created_at"])
-            for note in await self._list_notes(pull.number)
+            for note in await self._list_notes(number)
             if note["system"] and note["body"] == "approved this merge request"
             if note["author"]["username"] in approvers
         ]
@@ -100,14 +104,15 @@ class GitlabHistory:
             if reviewer["state"] == "requested_changes"
         ]
         return [
-            PullRequestReview(author, state, pull.head, datetime.fromisoformat(time))
+            PullRequestReview(author, state, head, datetime.fromisoformat(time))
             for author, state, time in events
         ]
 
     async def can_write(self, login: str, number: int) -> bool:
-        members = self.gitlab.paginate(f"{self.path}/members/all", query=login)
-        levels = [member["access_level"] async for member in members if member["username"] == login]
-        return max(levels, default=0) >= _DEVELOPER
+        return await self._read_access_level(login) >= _DEVELOPER
+
+    async def is_admin(self, login: str) -> bool | None:
+        return await self._read_access_level(login) >= _MAINTAINER
 
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Comment on the commit. Maintainers can delete that, but GitLab has no better place.
@@ -120,6 +125,11 @@ class GitlabHistory:
     async def list_receipts(self, commit: str) -> Collection[str]:
         path = f"{self.path}/repository/commits/{commit}/comments"
         return {comment["note"] async for comment in self.gitlab.paginate(path)}
+
+    async def _read_access_level(self, login: str) -> int:
+        members = self.gitlab.paginate(f"{self.path}/members/all", query=login)
+        levels = [member["access_level"] async for member in members if member["username"] == login]
+        return int(max(levels, default=0))
 
     async def _get(self, path: str, **params: str) -> Any:
         return (await self.gitlab.send("GET", self.path + path, params=params)).json()

@@ -31,6 +31,7 @@ from foretell.report.edits import MANY_TARGETS, count_charts, group_edits
 from foretell.report.files import list_commit_notices
 from foretell.report.markdown.escape import escape_html, escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines, format_text
+from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
 from foretell.report.markdown.table import (
     format_change_table,
     format_highlights,
@@ -64,12 +65,23 @@ _MAX_ABOUT_LENGTH = 2000
 _TITLE = "### Foretell Deployment Plan"
 _DRIFT_ADVICE = (
     "An apply would make the changes below. Either something was changed by hand, or a merged "
-    "change isn't applied yet. To keep a change that was made by hand, add it to the files."
+    "change isn't applied yet."
+)
+_DRIFT_STEP = (
+    "If a merged pull request still waits for an approval, finish or revert it first, because any "
+    "apply of its stacks would include it. "
+    "To keep a change that was made by hand, add it to the files. To undo it, open a pull request "
+    "that edits any file of the stack, even if only a comment. Its plan shows these changes, and "
+    "its merge applies them."
 )
 
 
 def format_comment(
-    report: PlanReport, limit: int = COMMENT_LIMIT - MARKER_LENGTH, *, footer: str = ""
+    report: PlanReport,
+    limit: int = COMMENT_LIMIT - MARKER_LENGTH,
+    *,
+    footer: str = "",
+    next_steps: Sequence[str] = (),
 ) -> str:
     """Return the comment in at most `limit` characters.
 
@@ -78,11 +90,14 @@ def format_comment(
     """
     targets = select_affected(report.targets)
     approvals = format_approvals(targets, limit // 3)
+    below_table = list(_format_below_table(report))
+    if steps := format_next_steps(next_steps, limit // 8):
+        below_table.append(steps)
     text = _format_comment(
         targets,
         Places(report.targets, report.deployment_name),
         list(_format_above_table(report)),
-        list(_format_below_table(report)),
+        below_table,
         limit - len(approvals),
         footer or _format_show_command(report),
     )
@@ -97,10 +112,23 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
         introduction.append(_DRIFT_ADVICE)
     introduction.append(format_finding_lines(list(list_commit_notices(report)), limit // 8))
     targets = [rollup for rollup in report.targets if rollup.has_changes is not False]
-    unchecked = [escape_inline(drift.describe_unchecked())] if drift.unchecked else []
+    ending = [escape_inline(drift.describe_unchecked())] if drift.unchecked else []
+    if report.summary.changed:
+        ending.append(format_next_steps(_list_drift_steps(targets), limit // 8))
     return _format_comment(
-        targets, Places(report.targets, report.title), introduction, unchecked, limit, footer
+        targets, Places(report.targets, report.title), introduction, ending, limit, footer
     )
+
+
+def _list_drift_steps(targets: Sequence[TargetRollup]) -> list[str]:
+    commands = []
+    for rollup in targets:
+        for agent in rollup.agents:
+            if agent.has_changes and agent.invocation.evidence.apply_command:
+                commands.append(agent.invocation.evidence.apply_command)
+    if not commands:
+        return [_DRIFT_STEP]
+    return [_DRIFT_STEP, f"You can also undo it yourself. {format_manual_apply(commands)}"]
 
 
 def _format_comment(

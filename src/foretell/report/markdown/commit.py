@@ -16,6 +16,7 @@ from foretell.report.markdown.findings import (
     format_folded_list,
     format_text,
 )
+from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import (
     CollapsibleDiff,
@@ -36,6 +37,7 @@ def format_commit_comment(
     *,
     footer: str = "",
     has_hashes: bool = True,
+    next_steps: Sequence[str] = (),
 ) -> str:
     """Return the one comment for all deployments, in at most `limit` characters.
 
@@ -46,6 +48,8 @@ def format_commit_comment(
     approvals = format_approvals(outline.targets, limit // 3) if has_hashes else ""
     headline = f"### Foretell: {format_text(outline.headline.text)}"
     ending = f"\n{format_ending(outline, limit // 16)}\n"
+    if steps := format_next_steps(next_steps, limit // 8):
+        ending = f"\n{steps}\n{ending}"
     limit -= len(approvals) + len(ending)
     folded, open_diffs = outline.diffs, _format_open_diffs(outline.diffs)
     if open_diffs and len(open_diffs) <= limit // 8:

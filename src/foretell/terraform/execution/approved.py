@@ -5,7 +5,7 @@ import os
 import posixpath
 import re
 import shutil
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -68,6 +68,7 @@ from foretell.terraform.plan.fingerprint import (
 )
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
 from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.remainder import ChangePattern, make_patterns, matches_patterns
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import add_encryption_change
 from foretell.terraform.stack import DATA_DIR, Stack
@@ -77,6 +78,14 @@ Judge = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
 NO_STATE: Final = "no state"
 """The step of the error for a guessed stack that has no state."""
+_ALLOW_PROVISIONERS: Final = (
+    "Nothing was applied. Review their current code, then add --allow-provisioners. In the action "
+    "or the GitLab component, set the input allow-provisioners."
+)
+_OVERRIDE_AGAIN: Final = (
+    "An override counts only for the plan that it was given for, and expires. To override this "
+    "plan, open a pull request that edits a file of the stack."
+)
 _WORKSPACES: Final = "terraform.tfstate.d"
 _TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
 """Of all the variables of a job, these name the folders that Terraform may have to write to."""
@@ -94,7 +103,12 @@ class ApplyPermit:
     approved: Sequence[PlanDigests]
     begun: PlanDigests | None
     cut_off_apply: str
-    announce: Callable[[PlanDigests], Awaitable[None]]
+    announce: Callable[[PlanDigests, tuple[ChangePattern, ...]], Awaitable[None]]
+    begun_patterns: Sequence[ChangePattern] = ()
+    """Those of the plan whose apply has failed."""
+    overridden_plan: PlanDigests | None = None
+    overridden_denials: Collection[str] = ()
+    """The digests of the denials that people have overridden, for `overridden_plan` only."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -357,29 +371,45 @@ class _ApprovalReviewer:
             return
         elif self.apply.merged.question_if_no_state and builds_from_nothing(plan):
             raise RunFailed(ErrorKind.BLOCKED, self.apply.merged.question_if_no_state, NO_STATE)
-        await self._check_rules(plan)
+        await self._check_rules(plan, self._list_overridden_denials(plan, plan_file))
         if not self.apply.allows_provisioners:
             self._check_provisioners(plan)
         if self.apply.merged:  # last, so that nobody is asked to approve what can't be applied
-            permit = self.apply.merged.permit
-            await permit.announce(self._check_digests(permit, plan, read_lineage(plan_file)))
+            await self._check_permit(self.apply.merged.permit, plan, plan_file)
 
-    def _check_digests(self, permit: ApplyPermit, plan: ParsedPlan, lineage: str) -> PlanDigests:
+    async def _check_permit(self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path) -> None:
+        current, covering = self._find_covering_plan(permit, plan, plan_file)
+        if covering is None:
+            self.unapproved = UnapprovedPlan(current, plan, self.installation)
+            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+        await permit.announce(covering, make_patterns(plan, self.apply.plan_key))
+
+    def _list_overridden_denials(self, plan: ParsedPlan, plan_file: Path) -> Collection[str]:
+        """Return the overridden denials, if this is the plan for which they were, or its rest."""
+        permit = self.apply.merged.permit if self.apply.merged else None
+        if permit is None or (overridden := permit.overridden_plan) is None:
+            return ()
+        has_begun = permit.begun is not None and permit.begun.approval == overridden.approval
+        narrowed = replace(permit, approved=[overridden], begun=permit.begun if has_begun else None)
+        _, covering = self._find_covering_plan(narrowed, plan, plan_file)
+        return permit.overridden_denials if covering else ()
+
+    def _find_covering_plan(
+        self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path
+    ) -> tuple[PlanDigests, PlanDigests | None]:
+        """Return the digests of a plan, and those of the permit's plan that covers it."""
         assert self.apply.stack is not None, "a pull request's stack is in git"
         key, rules = self.apply.plan_key, self.masker.rules
-        scope = make_scope(plan, self.apply.stack.scope, self.installation, lineage)
+        scope = make_scope(plan, self.apply.stack.scope, self.installation, read_lineage(plan_file))
         if permit.cut_off_apply:
             scope = {**scope, "apply that was cut off": permit.cut_off_apply}
         approval = compute_approval(plan, key, scope)
         fingerprint = make_fingerprint(plan, key, rules, scope)
-        if covering := find_covering_plan(
-            permit.approved, permit.begun, approval, fingerprint, key
-        ):
-            return covering
-        self.unapproved = UnapprovedPlan(
-            digest_plan(approval, fingerprint), plan, self.installation
+        matches = matches_patterns(plan, permit.begun_patterns, key)
+        covering = find_covering_plan(
+            permit.approved, permit.begun, approval, fingerprint, key, has_begun_changes=matches
         )
-        raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+        return digest_plan(approval, fingerprint), covering
 
     def check_result(self, result: RunResult) -> RunResult:
         """Return the result with a unit's secrets masked, and with an error that it ignored."""
@@ -446,14 +476,17 @@ class _ApprovalReviewer:
             )
             raise RunFailed(ErrorKind.BLOCKED, message)
 
-    async def _check_rules(self, plan: ParsedPlan) -> None:
+    async def _check_rules(self, plan: ParsedPlan, overridden: Collection[str]) -> None:
         # Don't let the job's many variables mask values: rules would no longer see those.
         rules = replace(self.masker.rules, secrets=frozenset())
         result = make_plan_result(plan, rules=rules).result
         verdicts = await self.apply.judge(result, self.installation.backend)
+        verdicts = [x for x in verdicts if not x.list_digests().issubset(overridden)]
         if lines := [line for verdict in verdicts for line in _describe_blocking(verdict)]:
             listing = (f"  {self.masker.mask_address(line)}" for line in dict.fromkeys(lines))
             message = "\n".join(["rules block this plan:", *listing, "Nothing was applied."])
+            if self.apply.merged:
+                message += f" {_OVERRIDE_AGAIN}"
             raise RunFailed(ErrorKind.BLOCKED, message)
 
     def _check_provisioners(self, plan: ParsedPlan) -> None:
@@ -462,14 +495,14 @@ class _ApprovalReviewer:
             lines = (
                 "these hooks run during the apply, and the plan hash doesn't cover their effects:",
                 *(f"  {hook}" for hook in hooks),
-                "Nothing was applied. Review their current code, then add --allow-provisioners.",
+                _ALLOW_PROVISIONERS,
             )
             raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
         if addresses := find_provisioned_changes(plan, has_removed_provisioner=is_removed):
             lines = (
                 "these resources may run provisioners, whose effects the plan hash doesn't cover:",
                 *(f"  {self.masker.mask_address(address)}" for address in addresses),
-                "Nothing was applied. Review their current code, then add --allow-provisioners.",
+                _ALLOW_PROVISIONERS,
             )
             raise RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
 

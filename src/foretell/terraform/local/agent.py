@@ -257,6 +257,7 @@ class TerraformAgent(Agent):
             notes=(*warnings, *outcome.notes, *plan_result.notes),
             doubts=(*outcome.doubts, *plan_result.doubts),
             compared=compared,
+            apply_command=prepared.format_apply_command(),
         )
         if not outcome.doubts:
             return done
@@ -311,7 +312,9 @@ class TerraformAgent(Agent):
             return
         if settings.in_pipeline:
             raise AgentRejected(
-                f"{NOT_ISOLATED}. Run Terraform in a job of its own, with FORETELL_SAVE_TERRAFORM"
+                f"{NOT_ISOLATED}. Run Terraform in a job of its own: give the action the input "
+                "`save-terraform` there, and `load-terraform` in this job. Without the action, "
+                "set FORETELL_SAVE_TERRAFORM and FORETELL_LOAD_TERRAFORM"
             )
         if not settings.is_local:
             get_log().warning("terraform.not_isolated", reason=NOT_ISOLATED)

@@ -13,9 +13,10 @@ class TerraformSettings(BaseModel):
     terraform_env: tuple[str, ...] = ()
     """Environment variables that a server may pass to the executable."""
     plan_key: SecretStr | None = None
-    """The key for approvals, and the default for `planKey`: 32 bytes or more. Servers ignore it."""
+    """The key for approvals and overrides, and the default for `planKey`: 32 bytes or more. Servers
+    ignore it."""
     approval_days: PositiveInt = 7
-    """For how many days `foretell apply` accepts a review or a reaction as an approval."""
+    """For how many days a review or a reaction counts as an approval or an override."""
     apply_concurrency: PositiveInt = 4
     """How many independent stacks `foretell apply` applies at once."""
     save_terraform: Path | None = None

@@ -1,5 +1,6 @@
 """Resolve the config of one side of a plan: its templates, secrets and environment variables."""
 
+import shlex
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -22,6 +23,9 @@ from foretell.terraform.plan_key import check_key
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack, read_stack
 from foretell.text.nested import find_maps
+
+_PUBLIC_BACKEND_SETTINGS = ("bucket", "key", "prefix", "path", "region", "container_name")
+"""Other settings can be credentials, or addresses that have some."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +86,24 @@ class PreparedSide:
     def mask(self, text: str) -> str:
         """Return `text` with the secrets masked."""
         return Secrets(values=self.secrets).mask_text(text)
+
+    def format_apply_command(self) -> str:
+        """Return `foretell apply` with the stack's folder and inputs, but no key and no hash."""
+        config = self.config
+        words = ["foretell", "apply", config.repository.path]
+        if config.bin:
+            words += ["--bin", config.bin]
+        for name in config.var_files:
+            words += ["--var-file", name]
+        for name in config.backend_files:
+            words += ["--backend-config", name]
+        for name, value in config.backend_config.items():
+            is_public = name in _PUBLIC_BACKEND_SETTINGS
+            words += ["--backend-config", f"{name}={value if is_public else 'YOUR_VALUE'}"]
+        command = shlex.join(map(self.mask, words))
+        if config.workspace:
+            return f"TF_WORKSPACE={shlex.quote(self.mask(config.workspace))} {command}"
+        return command
 
 
 async def prepare_side(

@@ -28,6 +28,10 @@ from foretell.text.wording import join_names
 _MAX_NAMES: Final = 5
 _ENCRYPTION: Final = "terraform.encryption"
 _PENDING: Final = "also planned on the base"
+_REFUSED_ACTIONS: Final = (
+    "`foretell apply` will refuse this plan. Remove the `action_trigger` blocks, or run `terraform "
+    "apply` yourself, because no approval covers provider actions"
+)
 _UNREADABLE_BASE: Final = Doubt(
     Reason.ONE_SIDE,
     "cannot tell whether the backend changes, because `init` fails for the base's backend",
@@ -182,6 +186,7 @@ def _describe_programs(plan: ParsedPlan, installation: StackSetup) -> Iterator[s
     )
     running = dict.fromkeys(map(remove_instance_keys, changes))
     lists = {
+        _REFUSED_ACTIONS: [action.address for action in plan.action_invocations],
         "provisioners may run during the apply": list(running),
         "hooks run during the apply": list(installation.apply_hooks),
         "provisioners run when a later plan creates or destroys": [

@@ -20,7 +20,6 @@ PAGE = Path(__file__).parents[4] / "docs" / "guides" / "ci-oidc.md"
 SHA = "a" * 40
 EVENT = {
     "github.repository_owner": "acme",
-    "github.event.repository.name": "shop",
     "github.event.pull_request.head.sha": SHA,
     "github.event.pull_request.number": "7",
 }
@@ -51,6 +50,7 @@ async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: A
         enable_oidc(idle_api, GRANT.model_copy(update={"audience": address}))
         environment = {
             "FORETELL_URL": address,
+            "GITHUB_REPOSITORY": "acme/shop",
             "ACTIONS_ID_TOKEN_REQUEST_URL": f"{runner}/token?api-version=2.0",
             "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner",
         }

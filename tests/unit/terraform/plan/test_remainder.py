@@ -1,0 +1,60 @@
+"""What may differ between a plan whose apply has failed, and the plan that finishes it."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.plan import Change
+from foretell.terraform.plan.remainder import make_patterns, matches_patterns
+
+KEY = b"k" * 32
+EMPTY = parse(b'{"format_version": "1.2", "planned_values": {}}')
+BEFORE = {"id": "b-0", "role": "none", "vpc": "a-0", "rules": []}
+APPROVED = Change(
+    "b",
+    ("create",),
+    after={"role": "read", "rules": [{"port": 443}]},
+    after_unknown={"id": True, "vpc": True, "rules": [{"group": True}]},
+)
+KNOWN = {"role": "read", "vpc": "a-1", "rules": [{"port": 443, "group": "g-1"}]}
+REST = replace(APPROVED, after=KNOWN, after_unknown={"id": True, "rules": [{}]})
+ABUSES: dict[str, dict[str, Any]] = {
+    "nothing": {},
+    "a known value changes": {"after": KNOWN | {"role": "admin"}},
+    "an attribute is added": {"after": KNOWN | {"public": True}},
+    "a neighbor changes": {"after": KNOWN | {"rules": [{"port": 22, "group": "g-1"}]}},
+    "an item is added": {"after": KNOWN | {"rules": [{"port": 443, "group": "g-1"}] * 2}},
+    "a value becomes unknown": {"after_unknown": {"id": True, "role": True}},
+    "a list becomes unknown": {"after_unknown": {"id": True, "rules": True}},
+    "another resource": {"address": "c"},
+    "a replacement": {"actions": ("delete", "create")},
+    "an import": {"importing": {"id": "production"}},
+}
+
+
+def finishes(approved: Change, rest: Change) -> bool:
+    patterns = make_patterns(replace(EMPTY, changes=(approved,)), KEY)
+    return matches_patterns(replace(EMPTY, changes=(rest,)), patterns, KEY)
+
+
+@pytest.mark.parametrize("abuse", ABUSES)
+@pytest.mark.parametrize("kind", [{}, {"actions": ("update",), "before": BEFORE}])
+def test_a_value_may_become_known_only_where_it_was_unknown(abuse: str, kind: Any) -> None:
+    rest = replace(REST, **kind | ABUSES[abuse])
+    assert finishes(replace(APPROVED, **kind), rest) == (abuse == "nothing")
+
+
+def test_the_second_half_of_a_replacement_is_approved() -> None:
+    assert finishes(replace(APPROVED, actions=("delete", "create"), before=BEFORE), REST)
+    creates_first = replace(APPROVED, actions=("create", "delete"), before=BEFORE)
+    assert finishes(creates_first, Change("b", ("delete",), deposed="00000001"))
+    assert not finishes(creates_first, Change("b", ("delete",)))
+
+
+def test_a_finished_replacement_cannot_be_repeated() -> None:
+    approved = replace(APPROVED, actions=("delete", "create"), before=BEFORE)
+    rest = replace(REST, actions=approved.actions, before=BEFORE)
+    assert finishes(approved, rest)
+    assert not finishes(approved, replace(rest, before=BEFORE | {"id": "b-1"}))
