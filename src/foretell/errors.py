@@ -153,11 +153,19 @@ class NotRenderable(AgentRejected):
     """A source may be valid, but can't be rendered here. Its changes are unknown, for `doubt`."""
 
     doubt = Reason.UNSUPPORTED
+    answer = ""
+    """As in `Doubt`."""
 
     def __init__(
-        self, message: str, doubt: Reason | None = None, *, reason: str | None = None
+        self,
+        message: str,
+        doubt: Reason | None = None,
+        *,
+        reason: str | None = None,
+        answer: str = "",
     ) -> None:
         super().__init__(message, reason=reason)
+        self.answer = answer
         if doubt is not None:
             self.doubt = doubt
 

@@ -45,7 +45,8 @@ class Reason(StrEnum):
 
     `it reads ./overlays/prod from an OCI artifact`
 
-    To see the change, add a `kustomize` deployment for that path to the inventory."""
+    To see the change, [say where that path is
+    deployed](../guides/discovery.md#say-what-a-path-is)."""
     UNSUPPORTED = "unsupported"
     """A manifest uses a field, an option or a tool that Foretell doesn't implement.
 
@@ -210,14 +211,15 @@ class Reason(StrEnum):
 
     `it is deployed when this reaches release-2`
 
-    If you merge into that branch, set `discovery.branch`."""
+    If you merge into that branch, set `discovery.branch`. If the source is this repository, add it
+    to `discovery.repoAliases`."""
     RENDERED_ALONE = "rendered-alone"
     """A folder or a chart was rendered by itself, because Foretell found nothing that deploys it,
     or couldn't follow what does.
 
     `apps/web/prod was rendered on its own, because nothing is known to deploy it`
 
-    If you deploy it, add it to `discovery.include`."""
+    [Say whether and where you deploy it](../guides/discovery.md#say-what-a-path-is)."""
     REPAIRED = "repaired"
     """The base can't be rendered, and the change repairs that. Objects that the base lacks show as
     added, although the cluster may have them.
@@ -228,6 +230,12 @@ class Reason(StrEnum):
 
     # Foretell shows the change, and has something to add.
 
+    DEFAULT_VALUES = "default-values"
+    """Foretell found no values for a chart. Your deployment may turn on more of its templates.
+
+    `the plan knows only the default values of charts/web`
+
+    [Say with which values you deploy it](../guides/discovery.md#say-what-a-path-is)."""
     ASKS_CLUSTER = "asks-cluster"
     """A chart asks the cluster what to render. A plan knows only the APIs of Kubernetes and of the
     CRDs in git, and `lookup` returns nothing.

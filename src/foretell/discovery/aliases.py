@@ -2,89 +2,94 @@
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
+from itertools import starmap
 
 from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.questions import Question
-from foretell.discovery.references import GitOpsObject, find_values
+from foretell.discovery.references import (
+    GitOpsObject,
+    convert_json_documents,
+    find_gitops_objects,
+    find_values,
+)
+from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.text.urls import Url
 
 FLUX_SYSTEM = "flux-system"
 """The name that `flux bootstrap` gives to the source and the Kustomization of a cluster."""
+_MANIFESTS = (".yaml", ".yml", ".json", ".jsonnet")
 _URL_KEYS = r"(?i:\w*(?:repo|repo_?url)|url)"
-_ENOUGH_PATHS = 3
-"""Another repository is unlikely to have this many of the same paths."""
 
 
 class RepositoryAliases:
-    """The URLs of the repository called `name`. `known_urls` come from git and from the inventory.
+    """The URLs of the repository whose remote is `origin`.
 
-    In a fork or a mirror, no object uses a known URL. Then the URL whose paths exist in this
-    repository counts too.
+    `urls` are certain. After a rename, or in a mirror, objects use other URLs. Each of those is
+    `assumed` if it follows a branch, and its paths hold manifests here. Only the base revision
+    counts for that, or a change could pass off any repository as this one.
     """
 
-    def __init__(self, layout: RepositoryLayout, name: str, known_urls: Sequence[str]) -> None:
-        self._layout, self._name = layout, name
+    def __init__(self, layout: RepositoryLayout, origin: str, settings: DiscoveryModel) -> None:
+        self._layout, self._base = layout, layout.files.revisions[0]
         self._urls_by_source: dict[str, list[str]] = defaultdict(list)
-        objects = [
-            (file, item)
-            for file, items in layout.gitops_objects.items()
-            if not is_skipped(file)
-            for item in items
-        ]
+        for file, items in layout.gitops_objects.items():
+            for item in items:
+                if item.kind == "GitRepository" and not is_skipped(file):
+                    self._urls_by_source[item.name] += item.urls
+        self.urls = [str(url) for url in map(parse_url, (*settings.repo_aliases, origin)) if url]
+        self.assumed: list[str] = []
+        for url, users in self._find_users().items():
+            is_other = any(is_same_repository(url, other) for other in settings.allowed_sources)
+            if is_other or self._is_alias(url):
+                continue
+            if 2 * sum(starmap(self._has_manifests, users)) >= len(users):
+                # `flux bootstrap` commits that source to the very repository that it names.
+                is_certain = any(item.source == FLUX_SYSTEM for _, item in users)
+                (self.urls if is_certain else self.assumed).append(str(url))
+        self.urls += (name for name in settings.repo_aliases if name.startswith("GitRepository/"))
+
+    def _find_users(self) -> dict[Url, list[tuple[str, GitOpsObject]]]:
+        """Return the objects of the base that follow a branch, with their files, by URL."""
+        objects = list(self._list_base_objects())
+        urls_by_source = defaultdict[str, list[str]](list)
         for _, item in objects:
             if item.kind == "GitRepository":
-                self._urls_by_source[item.name] += item.urls
-        self.urls = [str(url) for url in map(parse_url, known_urls) if url]
-        self.questions: list[Question] = []
-        self._guess_url(objects)
-
-    def _guess_url(self, objects: Sequence[tuple[str, GitOpsObject]]) -> None:
-        users_by_url: dict[Url, list[tuple[str, GitOpsObject]]] = defaultdict(list)
+                urls_by_source[item.name] += item.urls
+        users = defaultdict(list)
         list_urls_in_values = cache(self._list_urls_in_values)
         for file, item in objects:
-            texts, chart = self._list_urls(item), self._layout.find_chart(file)
+            texts: Sequence[str] = urls_by_source[item.source] if item.source else item.urls
+            chart = self._layout.find_chart(file)
             if chart is not None and any("*" in text for text in texts):
                 texts = list_urls_in_values(chart)
-            for url in filter(None, map(parse_url, dict.fromkeys(texts))):
-                users_by_url[url].append((file, item))
-        if not users_by_url or any(map(self._is_alias, users_by_url)):
-            return
-        paths_by_url = {url: self._find_paths(users) for url, users in users_by_url.items()}
-        # An Application with several sources also names the repository of its chart.
-        best = max(paths_by_url, key=lambda url: (len(paths_by_url[url]), _looks_like_git(url)))
-        if not paths_by_url[best]:
-            return
-        is_certain = self._is_certain(best, paths_by_url[best])
-        guess = is_certain or not self.urls
-        if guess:
-            self.urls.append(str(best))
-        if not is_certain:
-            text = (
-                f"Is {best} this repository? The guess is {'yes' if guess else 'no'}. To answer, "
-                "list this repository's URLs under `discovery.repoAliases` in the inventory."
-            )
-            paths = (*(file for file, _ in users_by_url[best]), *paths_by_url[best])
-            self.questions.append(Question(text, paths, {"repoAliases": [str(best)]}))
+            urls = list(filter(None, map(parse_url, texts)))
+            if urls and item.kind != "GitRepository" and not any(map(self._is_alias, urls)):
+                # An Application with several sources also names the repository of its chart.
+                users[max(urls, key=_rank_as_git)].append((file, item))
+        return users
 
-    def _find_paths(self, objects: Sequence[tuple[str, GitOpsObject]]) -> set[str]:
-        """Return the paths of the objects that exist here, unless most objects have none."""
-        found = [self._layout.find_deployed_paths(file, item) for file, item in objects]
-        is_mostly_found = 2 * sum(map(bool, found)) >= len(found)
-        return set[str]().union(*found) - {""} if is_mostly_found else set()
+    def _list_base_objects(self) -> Iterator[tuple[str, GitOpsObject]]:
+        for file, items in self._layout.gitops_objects.items():
+            if is_skipped(file):
+                continue
+            own: Iterable[GitOpsObject] = items
+            if self._layout.files.has_changed(file):
+                own = find_gitops_objects(convert_json_documents(self._read_base(file)))
+            yield from ((file, item) for item in own if not item.is_pinned)
 
-    def _is_certain(self, url: Url, existing_paths: set[str]) -> bool:
-        return (
-            len(existing_paths) >= _ENOUGH_PATHS
-            or posixpath.basename(url.repository) == self._name.lower()
-            or url in map(parse_url, self._urls_by_source.get(FLUX_SYSTEM, ()))
-        )
+    def _has_manifests(self, file: str, item: GitOpsObject) -> bool:
+        """The top folder doesn't count, because every repository has one."""
+        paths = self._layout.find_deployed_paths(file, item) - {""}
+        names = (name for path in paths for name in self._layout.files.list_files(path))
+        return any(name in self._base.files and name.endswith(_MANIFESTS) for name in names)
+
+    def _read_base(self, file: str) -> str:
+        return (self._base.read(file) or b"").decode(errors="replace")
 
     def _list_urls_in_values(self, chart: str) -> list[str]:
-        files = self._layout.files
-        texts = map(files.read, files.find(posixpath.join(chart, "values*.y*ml")))
+        texts = map(self._read_base, self._layout.files.find(posixpath.join(chart, "values*.y*ml")))
         return [url for text in texts for url in find_values(_URL_KEYS, text)]
 
     def _list_urls(self, item: GitOpsObject) -> Sequence[str]:
@@ -93,7 +98,7 @@ class RepositoryAliases:
         return self._urls_by_source.get(item.source, ()) if item.source else item.urls
 
     def _is_alias(self, url: Url) -> bool:
-        return any(is_same_repository(url, alias) for alias in self.urls)
+        return any(is_same_repository(url, alias) for alias in (*self.urls, *self.assumed))
 
     def may_use_this_repository(self, item: GitOpsObject) -> bool:
         """Return False only if all of the object's URLs are known to be other repositories."""
@@ -110,6 +115,6 @@ def parse_url(text: str) -> Url | None:
     return Url(url.scheme, url.host, url.path.partition("?")[0], url.port, user)
 
 
-def _looks_like_git(url: Url) -> bool:
+def _rank_as_git(url: Url) -> tuple[bool, bool]:
     has_owner_and_name = "/" in url.repository and url.scheme != "oci"
-    return url.scheme == "ssh" or url.path.endswith(".git") or has_owner_and_name
+    return url.scheme == "ssh" or url.path.endswith(".git"), has_owner_and_name

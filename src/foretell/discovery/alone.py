@@ -2,23 +2,29 @@
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
+from foretell.discovery.answers import declare_path
+from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.names import shorten
+from foretell.discovery.proposals import describe_path
 from foretell.discovery.references import simplify
-from foretell.discovery.targets import DiscoveredTarget, Tool, build_graph, build_targets_at
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.assumptions import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.doubt import Assumption, AssumptionKind, make_answer
+from foretell.model.names import TargetNames, is_collection
 from foretell.model.result import SourceUse
 from foretell.model.rollup import ASSUMED
+from foretell.reasons import Reason
 from foretell.text.paths import matches_any
 from foretell.text.wording import join_names
 
@@ -28,11 +34,30 @@ _NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 
 @dataclass(frozen=True, slots=True)
 class LoneSource:
-    """A source that is rendered on its own. `assumption` says why, and how to avoid that."""
+    """A source that is rendered on its own. `assumption` says why.
 
-    target: DiscoveredTarget
-    namespace: str
+    `guess` has the names in its path. `answer` is set if a setting would let its owner be followed.
+    """
+
+    guess: DiscoveredTarget
+    application: str
     assumption: str
+    answer: str = ""
+
+    @property
+    def target(self) -> DiscoveredTarget:
+        """The target to plan. Its path is its name, so it can't be mistaken for a real one."""
+        guess, path = self.guess, self.guess.path or "."
+        tool = Tool.APP_OF_APPS if guess.tool is Tool.HELM else guess.tool
+        environment = shorten(guess.environment or ASSUMED)
+        return replace(
+            guess,
+            tool=tool,
+            deployment=tool,
+            environment=environment,
+            resource=f"{path} ({environment})" if guess.files else path,
+            report_names=TargetNames(self.application, guess.resource or guess.environment),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +72,13 @@ class LoneSources:
     inventories: Sequence[Mapping[str, Any]]
     assumptions: Mapping[str, Assumption]
     unlisted: frozenset[str]
+    strays: frozenset[str]
+    """The deleted manifests that nothing has listed or deployed."""
 
 
 def find_lone_sources(
     files: RepositoryFiles,
-    origin: tuple[str, str],
+    url: str,
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
     *,
@@ -59,31 +86,68 @@ def find_lone_sources(
 ) -> LoneSources:
     """Return the outermost sources that read the files in `uses`, unless an owner renders them.
 
-    `uses` has for each file what its owners, if any, do with it. `origin` has the repository's
-    name and URL. With `starts_at_owners`, return the files whose Flux and Argo CD objects name
+    `uses` has for each file what its owners, if any, do with it. `url` is the repository's
+    git remote. With `starts_at_owners`, return the files whose Flux and Argo CD objects name
     such a source.
     """
-    graph, aliases = build_graph(files, *origin, settings)
+    graph, aliases = build_graph(files, url, settings)
     sources: dict[tuple[object, ...], LoneSource] = {}
+    apps = AppList(settings.apps, graph.layout)
+    strays = frozenset(file for file, own in uses.items() if not own and _is_stray(graph, file))
     for file, own in uses.items():
         list_sources = _list_owners if starts_at_owners else _list_sources
         for source in list_sources(graph, file, own, settings):
-            sources.setdefault((source.target.revision, source.target.names), source)
+            if not (file in strays or apps.has_answer(source.guess.path)):
+                sources.setdefault((source.target.revision, source.target.names), source)
     # With only some of its sources, a file would look planned.
     is_too_many = len({source.target.names for source in sources.values()}) > _MAX_TARGETS
     chosen = [] if is_too_many else list(sources.values())
     settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
     return LoneSources(
         [
-            _describe(chosen, revision, settings, has_rows=starts_at_owners)
+            _describe(chosen, revision, settings, aliases.assumed, has_rows=starts_at_owners)
             for revision in range(len(files.revisions))
         ],
-        {
-            source.target.identifier: Assumption(AssumptionKind.UNRENDERED_FILE, source.assumption)
-            for source in chosen
-        },
+        _list_assumptions(chosen),
         frozenset(filter(graph.is_unlisted, uses)),
+        strays,
     )
+
+
+def find_declared_files(
+    files: RepositoryFiles, url: str, settings: DiscoveryModel, paths: Iterable[str]
+) -> dict[str, bool]:
+    """Map each file whose sources all have a line in `discovery.apps` to whether it's deployed."""
+    graph, _ = build_graph(files, url, settings)
+    apps, declared = AppList(settings.apps, graph.layout), {}
+    for path in paths:
+        sources = graph.find_outermost_readers(path) or {path}
+        if all(map(apps.has_answer, sources)):
+            declared[path] = any(map(apps.is_deployed, sources))
+        elif apps.is_undeployed(path) and sources <= graph.layout.charts.keys():
+            declared[path] = False  # values that no environment of the chart has
+    return declared
+
+
+def _is_stray(graph: SourceGraph, file: str) -> bool:
+    """Return whether a manifest is deleted that nothing has read, and that has deployed nothing."""
+    layout = graph.layout
+    if file in layout.files.revisions[-1].files or file in layout.gitops_objects:
+        return False
+    is_manifest = file.endswith((".yaml", ".yml")) and file not in layout.data_files
+    is_alone = graph.is_unlisted(file) or graph.find_outermost_readers(file) == {file}
+    return is_manifest and is_alone and not graph.find_owners(file)
+
+
+def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
+    assumptions = {}
+    for source in sources:
+        path = source.guess.path
+        line = describe_path([other.guess for other in sources if other.guess.path == path])
+        answer = source.answer or make_answer(**declare_path(path, line))
+        assumption = Assumption(AssumptionKind.UNRENDERED_FILE, source.assumption, answer)
+        assumptions[source.target.identifier] = assumption
+    return assumptions
 
 
 def _list_owners(
@@ -91,7 +155,7 @@ def _list_owners(
 ) -> Iterator[LoneSource]:
     for path in sorted(graph.find_owners(file)):
         if not matches_any(path, settings.exclude):
-            yield from (_make_source(x, ()) for x in build_targets_at(graph, path, settings))
+            yield from (_make_source(x, file, ()) for x in build_targets_at(graph, path, settings))
 
 
 def _list_sources(
@@ -111,9 +175,9 @@ def _list_sources(
         for target in targets:
             exact = [use for use in owners if path in use.paths]
             if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and exact:
-                yield from (_make_source(_with_values(graph, target, x), [x]) for x in exact)
+                yield from (_make_source(_with_values(graph, target, x), file, [x]) for x in exact)
             else:
-                yield _make_source(target, owners)
+                yield _make_source(target, file, owners)
 
 
 def _may_be_other_values(
@@ -135,13 +199,14 @@ def _list_with_values_file(
     environment = posixpath.splitext(posixpath.basename(file))[0]
     for revision, target in {target.revision: target for target in targets}.items():
         if file in graph.layout.files.revisions[revision].files:
-            source = _make_source(replace(target, environment=environment, files=(file,)), ())
+            source = _make_source(replace(target, environment=environment, files=(file,)), file, ())
             assumption = (
                 f"{target.path or 'the chart'} was rendered with {file} as its values, because "
-                "nothing else is known to use that file. If it's meant for that, add it to the "
-                "target's `valuesFiles` under `discovery.overrides`"
+                "nothing else is known to use that file"
             )
-            yield replace(source, assumption=assumption)
+            line = describe_path([*(other for other in targets if other.files), source.guess])
+            answer = make_answer(**declare_path(target.path, line))
+            yield replace(source, assumption=assumption, answer=answer)
 
 
 def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
@@ -163,27 +228,35 @@ def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -
     return replace(target, environment=name, files=tuple(x for x in use.paths if x in existing))
 
 
-def _make_source(target: DiscoveredTarget, owners: Sequence[SourceUse]) -> LoneSource:
-    path = target.path or "."
-    tool = Tool.APP_OF_APPS if target.tool is Tool.HELM else target.tool
-    environment = shorten(target.environment or ASSUMED)
-    resource = f"{path} ({environment})" if target.files else path
+def _make_source(target: DiscoveredTarget, file: str, owners: Sequence[SourceUse]) -> LoneSource:
     namespaces = {use.namespace for use in owners if _NAMESPACE.fullmatch(use.namespace)}
-    return LoneSource(
-        replace(target, tool=tool, deployment=tool, environment=environment, resource=resource),
-        namespaces.pop() if len(namespaces) == 1 else "default",
-        describe_assumption(path, owners),
-    )
+    guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
+    # The path's own line says more than a made-up list of clusters.
+    obstacles = (use.obstacle for use in owners if use.obstacle)
+    answers = (item.answer for item in obstacles if item.reason is not Reason.UNKNOWN_CLUSTERS)
+    assumption = describe_assumption(target.path, owners)
+    return LoneSource(guess, _name_application(target, file), assumption, next(answers, ""))
+
+
+def _name_application(target: DiscoveredTarget, file: str) -> str:
+    """An overlay is often named after its cluster, and lies beside its changed base."""
+    if target.is_chart:
+        return target.deployment
+    for path in (posixpath.commonpath([target.path, posixpath.dirname(file)]), target.path):
+        for name in reversed(path.split("/")):
+            if not (is_collection(name) or name in (target.environment, target.resource)):
+                return name
+    return target.path or "."
 
 
 def describe_assumption(path: str, owners: Sequence[SourceUse]) -> str:
-    """Say why a path was rendered on its own, and which setting avoids that."""
+    """Say why a path was rendered on its own."""
     return f"{path or '.'} was rendered on its own{_explain(owners)}"
 
 
 def _explain(owners: Sequence[SourceUse]) -> str:
     if not owners:
-        return ", because nothing is known to deploy it. If you do, add it to `discovery.include`"
+        return ", because nothing is known to deploy it"
     if all(use.revision and "*" not in simplify(use.revision) for use in owners):
         return f", and {describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
@@ -194,15 +267,15 @@ def _explain(owners: Sequence[SourceUse]) -> str:
 
 
 def _describe(
-    sources: Sequence[LoneSource], revision: int, settings: DiscoveryModel, *, has_rows: bool
+    sources: Sequence[LoneSource],
+    revision: int,
+    settings: DiscoveryModel,
+    assumed_aliases: Sequence[str],
+    *,
+    has_rows: bool,
 ) -> dict[str, Any]:
-    own = [source for source in sources if source.target.revision == revision]
-    content = describe_targets([source.target for source in own], settings)
+    targets = [source.target for source in sources if source.guess.revision == revision]
+    content = describe_targets(targets, settings, assumed_aliases)
     for agent in content["jobAgents"]:
-        agent["config"] |= {
-            "namespace": "{{ resource.config.namespace }}",
-            "applicationRows": has_rows,
-        }
-    for resource, source in zip(content["resources"], own, strict=True):
-        resource["config"]["namespace"] = source.namespace
+        agent["config"]["applicationRows"] = has_rows
     return content

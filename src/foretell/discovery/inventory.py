@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
-from foretell.discovery.targets import DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.authority import has_own_credentials
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.context import merge_config
@@ -19,7 +19,11 @@ DEPLOYMENT_KEY = "deployment"
 
 _PATH, _FILES = "{{ resource.config.path }}", "{{ resource.config.files }}"
 _QUESTION_KEYS = ("question", "questionIfNoState")
-_RELEASE = {"releaseName": "{{ resource.config.releaseName }}", "valuesFiles": _FILES}
+_RELEASE = {
+    "releaseName": "{{ resource.config.releaseName }}",
+    "valuesFiles": _FILES,
+    "values": "{{ resource.config.helmValues }}",
+}
 _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
     Tool.HELM: {"chart": _PATH, **_RELEASE},
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
@@ -39,7 +43,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
 
 
 def describe_targets(
-    targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+    targets: Sequence[DiscoveredTarget], settings: DiscoveryModel, assumed_aliases: Sequence[str]
 ) -> dict[str, Any]:
     """Return the content of an inventory file for the targets of one revision."""
     targets_by_slug = defaultdict(list)
@@ -47,7 +51,7 @@ def describe_targets(
         targets_by_slug[target.deployment].append(target)
     return {
         "jobAgents": [
-            _describe_agent(tool, targets, settings)
+            _describe_agent(tool, targets, settings, assumed_aliases)
             for tool in sorted({target.tool for target in targets})
         ],
         "environments": [
@@ -75,6 +79,14 @@ def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
 def read_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> object:
     """Return the target's `plan.enabled`, or None if the inventory doesn't say."""
     return _merge_overrides(target, settings).get("plan", {}).get("enabled")
+
+
+def has_only_defaults(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether a target is a chart for which neither a file nor the inventory has values."""
+    if target.tool is not Tool.HELM or target.files or target.is_declared:
+        return False
+    config = _merge_overrides(target, settings).get("jobAgentConfig", {})
+    return {"values", "valuesFiles"}.isdisjoint(config)
 
 
 def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
@@ -145,13 +157,20 @@ def _select(field: str, value: str) -> str:
 
 
 def _describe_agent(
-    tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+    tool: Tool,
+    targets: Sequence[DiscoveredTarget],
+    settings: DiscoveryModel,
+    assumed_aliases: Sequence[str],
 ) -> dict[str, Any]:
     config = dict(_AGENT_CONFIGS[tool])
+    if tool is not Tool.TERRAFORM:
+        config["namespace"] = "{{ resource.config.namespace }}"
     if tool not in (Tool.HELM, Tool.TERRAFORM):
         config["applicationRows"] = True
         keys = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
         config |= settings.model_dump(include=keys, by_alias=True, exclude_defaults=True)
+        if assumed_aliases:
+            config["assumedAliases"] = list(assumed_aliases)
         if any(target.cluster_secrets for target in targets):
             config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
     agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
@@ -162,7 +181,11 @@ def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> di
     config: dict[str, Any] = {"path": target.path or "."}
     match target.tool:
         case Tool.HELM | Tool.APP_OF_APPS:
-            config |= {"releaseName": target.release_name, "files": list(target.files)}
+            config |= {
+                "releaseName": target.release_name,
+                "files": list(target.files),
+                "helmValues": dict(target.values),
+            }
         case Tool.TERRAFORM:
             config |= target.variant.describe(target.path)
             config["question"] = next(list_stack_questions(target, settings), "")
@@ -173,11 +196,14 @@ def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> di
             config["exclude"] = list(target.exclude)
         case Tool.KUSTOMIZE | Tool.JSONNET:
             pass
+    if target.tool is not Tool.TERRAFORM:
+        config["namespace"] = target.namespace
+    names = target.report_names.to_metadata() if target.report_names else {}
     if target.cluster_secrets:
         config["clusterSecrets"] = list(target.cluster_secrets)
     return {
         "identifier": target.identifier,
         "name": target.resource,
-        "metadata": {DEPLOYMENT_KEY: target.deployment, "environment": target.environment},
+        "metadata": {DEPLOYMENT_KEY: target.deployment, "environment": target.environment, **names},
         "config": config,
     }

@@ -1,27 +1,25 @@
 """The guesses of discovery that a person should confirm."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+
+from foretell.discovery.answers import Answer
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A guess, and how to correct it. It matters to a commit that changes one of `paths`.
+    """A guess, which matters to a commit that changes one of `paths`.
 
-    `answer` has `discovery` settings that would settle it, as values or as a line of YAML.
+    `answer` would settle it. A question about a `source` ends with any line for that path.
     """
 
     text: str
     paths: tuple[str, ...]
-    answer: Mapping[str, Any]
+    answer: Answer = field(default_factory=dict)
+    source: str | None = None
 
 
 def ask_if_deployed(path: str, reason: str) -> Question:
     """Return the question for something that looks deployable, but isn't planned."""
     return Question(
-        f"Do you deploy {path}? The guess is no, because {reason}. To plan it, add it to "
-        "`discovery.include` in the inventory. Otherwise, add it to `discovery.exclude`.",
-        (path,),
-        {"include": [path]},
+        f"Do you deploy {path}? The guess is no, because {reason}.", (path,), source=path
     )

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from foretell.errors import InvalidRequest
+from foretell.model.revision import is_pinned
 from foretell.text.nested import find_maps, get_maps
 from foretell.text.yaml import dump, load_documents
 
@@ -50,6 +51,8 @@ class GitOpsObject:
     """The patterns that the wildcards in `paths` leave out."""
     has_computed_path: bool = False
     has_cluster_generator: bool = False
+    is_pinned: bool = False
+    """Whether it names only tags or commits, and no branch."""
 
 
 def convert_json_documents(text: str) -> str:
@@ -103,7 +106,10 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
     match kind:
         case "GitRepository":
             urls = find_values("url", document)
-            return GitOpsObject(kind, _find_name("metadata", document), tuple(urls))
+            has_pin = bool(find_values("tag|commit|semver", document)) or "refs/tags/" in document
+            return GitOpsObject(
+                kind, _find_name("metadata", document), tuple(urls), is_pinned=has_pin
+            )
         case "HelmRelease":
             paths = find_values("chart", document) if "GitRepository" in document else []
         case "ResourceSet":
@@ -115,6 +121,7 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
             paths = [path.lstrip("/") for path in find_values("path", document)]
         case _:
             paths = find_values("path", document)
+    revisions = find_values("targetRevision", document)
     literal_paths = [path for path in paths if "*" not in path or re.search(r"\w", path)]
     return GitOpsObject(
         kind,
@@ -123,6 +130,7 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
         source=_find_name("sourceRef", document),
         paths=tuple(literal_paths),
         other_paths=tuple(_find_values_files_and_components(document, literal_paths)),
+        is_pinned=bool(revisions) and all(map(is_pinned, revisions)),
         has_computed_path=literal_paths != paths,
         has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(document)),
     )

@@ -12,12 +12,15 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.alone import describe_assumption
+from foretell.discovery.answers import Answer
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
     describe_targets,
+    has_only_defaults,
     is_denied_credentials,
     is_enabled,
     list_stack_questions,
@@ -25,7 +28,8 @@ from foretell.discovery.inventory import (
     read_enabled,
 )
 from foretell.discovery.questions import Question
-from foretell.discovery.targets import DiscoveredTarget, Tool, discover
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.targets import Discovery, discover
 from foretell.discovery.terraform.list_writer import format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.engine.store.rows import PlanInputs
@@ -37,7 +41,12 @@ from foretell.inventory.load import (
     load_inventory,
     matches_any_target,
 )
-from foretell.inventory.load.schema import DiscoveryModel, InventoryModel, StackListModel
+from foretell.inventory.load.schema import (
+    AppListModel,
+    DiscoveryModel,
+    InventoryModel,
+    StackListModel,
+)
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.context import Source, merge_config
@@ -49,7 +58,6 @@ from foretell.text.nested import find_strings
 from foretell.text.stages import rank_stage
 
 DEFAULT_FILE = "inventory.yaml"
-TURN_ON_TERRAFORM = '"agent:terraform": {plan: {enabled: true}}'
 """The entry of `discovery.overrides` that plans all guessed stacks."""
 _ANSIBLE_KEY = re.compile(r"(?m)^( +(hosts|children)|plugin):")
 
@@ -111,8 +119,9 @@ class RevisionInventories:
     """The inventories to compare.
 
     `questions` are the guesses that matter to this change. `notes` say which inventory was used,
-    and what seems wrong with it. `assumptions` has an entry for each resource that lacks an owner,
-    by identifier. `newcomers` are the identifiers of the stacks that get no credentials of their
+    and what seems wrong with it. `assumptions` has an entry for each resource that lacks an owner
+    or values, by identifier.
+    `newcomers` are the identifiers of the stacks that get no credentials of their
     environment, because the base doesn't have their folders in it.
     """
 
@@ -122,6 +131,8 @@ class RevisionInventories:
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
+    proposals: Mapping[str, tuple[str, Any]] | None = None
+    """By identifier: a target's path, and a line for it. None if the deployments are listed."""
 
     def merge_policies(self) -> list[Policy]:
         """Return the policies of both revisions. The head can only add policies and rules."""
@@ -224,7 +235,8 @@ def read_inventories(
     files = open_checkouts(base.folder, head.folder)
     inventories = RevisionInventories(current, proposed, notes=tuple(notes))
     lists = current.discovery.stacks, proposed.discovery.stacks
-    repository = discover_repository(files, origin, settings, lists)
+    app_lists = current.discovery.apps, proposed.discovery.apps
+    repository = discover_repository(files, origin, settings, lists, app_lists)
     if uses_head_settings or base.inventory is None:
         targets = [replace(target, is_newcomer=False) for target in repository.targets]
         repository = replace(repository, targets=targets)
@@ -264,36 +276,44 @@ def add_discovered(
     has_changed = cache(files.has_changed)  # many stacks call the same modules
     questions = (item for item in repository.list_questions() if any(map(has_changed, item.paths)))
     notes = (*inventories.notes, *warnings, *repository.list_warnings())
-    assumptions = {
-        target.identifier: Assumption(AssumptionKind.NO_OWNER, describe_assumption(target.path, ()))
-        for target in repository.targets
-        if target.lacks_owner
-    }
+    assumptions, proposals = {}, {}
+    for target in repository.targets:
+        if target.lacks_owner:
+            detail = describe_assumption(target.path, ())
+            assumptions[target.identifier] = Assumption(AssumptionKind.NO_OWNER, detail)
+        elif has_only_defaults(target, repository.settings):
+            detail = f"the plan knows only the default values of {target.path or 'the chart'}"
+            assumptions[target.identifier] = Assumption(AssumptionKind.DEFAULT_VALUES, detail)
+        if target.tool is not Tool.TERRAFORM and target.path in repository.found.proposals:
+            proposals[target.identifier] = target.path, repository.found.proposals[target.path]
     newcomers = frozenset(
         target.identifier
         for target in repository.targets
         if is_denied_credentials(target, repository.settings)
     )
-    return RevisionInventories(base, head, tuple(questions), notes, assumptions, newcomers)
+    return RevisionInventories(
+        base, head, tuple(questions), notes, assumptions, newcomers, proposals
+    )
 
 
 @dataclass(frozen=True, slots=True)
 class DiscoveredRepository:
-    """What a repository deploys. `settings` include the discovered URLs and branch.
-
-    `guesses` are the questions about everything but Terraform.
-    """
+    """What a repository deploys. `settings` include the discovered URLs and branch."""
 
     targets: Sequence[DiscoveredTarget]
     settings: DiscoveryModel
-    guesses: Sequence[Question]
-    stacks: RepositoryStackFinder
+    found: Discovery
+
+    @property
+    def stacks(self) -> RepositoryStackFinder:
+        """The Terraform stacks of all revisions."""
+        return self.found.stacks
 
     def describe(self, revision: int) -> dict[str, object]:
         """Return the content of an inventory file for the revision at this position."""
         targets = [target for target in self.targets if target.revision == revision]
         enabled = [target for target in targets if is_enabled(target, self.settings)]
-        return describe_targets(enabled, self.settings)
+        return describe_targets(enabled, self.settings, self.found.aliases.assumed)
 
     def format_stack_list(self) -> list[str]:
         """Return the lines below `stacks:` for the stacks of the first revision, or else []."""
@@ -307,13 +327,26 @@ class DiscoveredRepository:
             if not any(matches_override(target, pattern) for target in self.targets):
                 hint = f"; {suggest(pattern, slugs)}" if slugs else ""
                 yield f"warning: discovery.overrides.{pattern} matches no deployment{hint}"
-        yield from dict.fromkeys(self.stacks.list_warnings())
+        yield from (f"warning: {problem}" for problem in self.list_missing_paths())
+
+    def list_missing_paths(self) -> list[str]:
+        """Return a sentence for each folder and file that a list names, and that doesn't exist."""
+        problems = list(self.stacks.list_missing_paths())
+        for pattern in self.found.apps.unused_patterns:
+            problems.append(f"discovery.apps.paths: {pattern} has nothing to deploy")
+        paths = {path for target in self.targets if target.is_declared for path in target.files}
+        for path in sorted(paths - self.stacks.folders.files.files):
+            problems.append(
+                f"discovery.apps: {path} doesn't exist. A path starts in the chart's folder, or "
+                "with a leading / at the top of the repository"
+            )
+        return list(dict.fromkeys(problems))
 
     def list_questions(self) -> list[Question]:
         """Return all that a person should confirm."""
         stacks = [target for target in self.targets if target.tool is Tool.TERRAFORM]
         return [
-            *self.guesses,
+            *self.found.questions,
             *self._ask_whether_to_plan(stacks),
             *self.stacks.list_questions(),
             *self._ask_how_to_plan(stacks),
@@ -326,13 +359,13 @@ class DiscoveredRepository:
         if self.settings.stacks:
             advice = "set `discovery.stacks.enabled` to true in the inventory"
         else:
-            advice = (
-                "run `foretell init`, and correct the list of stacks that it writes. To rely on "
-                f"guesses instead, add `{TURN_ON_TERRAFORM}` to `discovery.overrides` in the "
-                "inventory"
-            )
+            advice = "list your stacks in the inventory. `foretell init` proposes the list"
         text = "Do you want to plan Terraform? A plan runs code with your credentials."
-        yield Question(f"{text} To turn it on, {advice}.", self._list_inputs(undecided), {})
+        yield Question(
+            f"{text} To turn it on, {advice}.",
+            self._list_inputs(undecided),
+            self._propose_stacks(()),
+        )
 
     def _ask_how_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Question]:
         targets_by_text = defaultdict(list)
@@ -341,7 +374,14 @@ class DiscoveredRepository:
                 for text in list_stack_questions(target, self.settings):
                     targets_by_text[text].append(target)
         for text, targets in targets_by_text.items():
-            yield Question(text, self._list_inputs(targets), {})
+            yield Question(text, self._list_inputs(targets), self._propose_stacks(targets))
+
+    def _propose_stacks(self, asked: Sequence[DiscoveredTarget]) -> Answer:
+        """Return the whole list of stacks, or if there is one, the lines of the `asked` ones."""
+        if not self.settings.stacks:
+            return {"stacks": {"folders": self.stacks.lines}}
+        lines = {target.path or ".": self.stacks.lines[target.path or "."] for target in asked}
+        return {"stacks": {"folders": lines} if lines else {"enabled": True}}
 
     def _list_inputs(self, stacks: Sequence[DiscoveredTarget]) -> tuple[str, ...]:
         paths: set[str] = set()
@@ -357,19 +397,21 @@ def discover_repository(
     origin: RepositoryOrigin,
     settings: DiscoveryModel,
     stack_lists: Sequence[StackListModel | None] = (),
+    app_lists: Sequence[AppListModel | None] = (),
 ) -> DiscoveredRepository:
     """Find the targets in all revisions of `files`. Raises InvalidRequest for an invalid list.
 
     If each revision has a list of stacks in `stack_lists`, it's read with its own. Otherwise, all
-    get the list in `settings`. Credentials always come from `settings`.
+    get the list in `settings`. Credentials always come from `settings`. A revision's entry in
+    `app_lists` counts only where it lacks a values file that `settings` names.
     """
     lists = [stack_list for stack_list in stack_lists if stack_list]
     if len(lists) != len(files.revisions):
         lists = [settings.stacks] * len(files.revisions) if settings.stacks else []
-    found = discover(files, origin.name, origin.url, settings, lists)
+    found = discover(files, (origin.name, origin.url), settings, lists, app_lists)
     branch = origin.choose_branch(settings)
-    settings = settings.model_copy(update={"repo_aliases": found.repo_aliases, "branch": branch})
-    return DiscoveredRepository(found.targets, settings, found.questions, found.stacks)
+    settings = settings.model_copy(update={"repo_aliases": found.aliases.urls, "branch": branch})
+    return DiscoveredRepository(found.targets, settings, found)
 
 
 def rank_environment(loaded: LoadedInventory, name: str) -> int | None:

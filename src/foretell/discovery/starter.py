@@ -1,23 +1,17 @@
 """Write the inventory that `foretell init` creates: only what a person should confirm."""
 
-from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+from foretell.discovery.answers import declare_path, format_answer
 from foretell.discovery.revisions import DiscoveredRepository
-from foretell.text.yaml import dump
+from foretell.discovery.target import Tool
 
 _HEADER = """\
 # Foretell discovers what this repository deploys on every plan, so a new app needs no edit here.
-# To see what it finds, run `foretell inventory discover`. To answer a question below, remove the
-# `#` in front of its key and its entries. You can also add `policies`, `ignore` and `maskNames`.
+# To see what it finds, run `foretell inventory discover`. To confirm a guess below, correct it and
+# remove its `#`. You can also add `policies`, `ignore` and `maskNames`.
 discovery:"""
-_COMMENTS = {
-    "repoAliases": "Is this the URL that Flux and Argo CD use for this repository? Guessed: yes.",
-    "sharedValues": "Do other environments also load these files? These are the guesses.",
-    "include": "These aren't planned, because nothing seems to deploy them. Do you?",
-    "exclude": "Which folders and values files don't you deploy?",
-}
 _STACKS_HEADER = """\
   # Your Terraform stacks, with the environments of each folder. These are guesses: compare them
   # with what your pipeline runs today. A stack in this list that has no state is planned as new.
@@ -26,30 +20,45 @@ _STACKS_HEADER = """\
     enabled: false
     # The only environment variables that Terraform gets, such as [HOME, AWS_PROFILE].
     env: []"""
-_MAX_ENTRIES = 8
+_MAX_GUESSES = 30
 
 
 def format_starter_inventory(repository: DiscoveredRepository, schema_file: str) -> str:
     """Return the text of `inventory.yaml`. Guesses are comments, so they remain questions."""
-    lines = [f"# yaml-language-server: $schema=./{schema_file}", _HEADER]
+    lines = []
     if branch := repository.settings.branch:
-        lines += ["  # The branch that you merge into.", f"  {dump({'branch': branch}).rstrip()}"]
-    for key, comment in _COMMENTS.items():
-        answers = [item.answer[key] for item in repository.guesses if key in item.answer]
-        if answers or key == "exclude":
-            lines += [
-                f"  # {line}" for line in _format_answers(key, answers or [["scratch/*"]], comment)
-            ]
+        lines += format_answer({"branch": branch})
+    if urls := repository.found.aliases.assumed:
+        comment, setting = format_answer({"repoAliases": urls})
+        lines += [comment, f"# {setting}"]
+    lines += _format_apps(repository)
+    lines = [
+        f"# yaml-language-server: $schema=./{schema_file}",
+        _HEADER,
+        *(f"  {x}" for x in lines),
+    ]
     if stack_lines := repository.format_stack_list():
         lines += [_STACKS_HEADER, *(f"    {line}" for line in stack_lines)]
     return "\n".join(lines) + "\n"
 
 
-def _format_answers(key: str, answers: list[Any], comment: str) -> Iterator[str]:
-    yield f"# {comment}"
-    yield f"{key}:"
-    for answer in islice(answers, _MAX_ENTRIES):
-        text = answer if isinstance(answer, str) else dump(answer)
-        yield from (f"  {line}" for line in text.splitlines())
-    if len(answers) > _MAX_ENTRIES:
-        yield f"  # and {len(answers) - _MAX_ENTRIES} more"
+def _format_apps(repository: DiscoveredRepository) -> list[str]:
+    """Return the lines that CI runs, and as comments the guesses, the doubtful ones first."""
+    found = repository.found
+    guesses: dict[str, Any] = {}
+    for question in found.questions:
+        guesses[question.source or ""] = question.answer
+    for target in sorted(repository.targets, key=lambda target: not target.lacks_owner):
+        if target.tool is not Tool.TERRAFORM:
+            guesses[target.path] = declare_path(target.path, found.proposals[target.path])
+    if not guesses:
+        return []
+
+    lines = format_answer({"apps": {"paths": {}}})
+    for path in sorted(found.from_workflows & guesses.keys()):
+        lines += ["    # From the helm commands of your CI:", format_answer(guesses.pop(path))[-1]]
+    for answer in islice(guesses.values(), _MAX_GUESSES):
+        lines.append(f"    # {format_answer(answer)[-1].lstrip()}")
+    if len(guesses) > _MAX_GUESSES:
+        lines.append("    # A report offers the line for any other path that it has doubts about.")
+    return lines

@@ -7,11 +7,16 @@ and a guess can't differ between them and look like a change.
 import glob
 import posixpath
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
-from enum import StrEnum
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from itertools import filterfalse
+from typing import Any
 
 from foretell.discovery.aliases import RepositoryAliases
+from foretell.discovery.answers import declare_path
+from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, is_skipped, read_layout
@@ -23,86 +28,46 @@ from foretell.discovery.names import (
     read_names,
     shorten,
 )
+from foretell.discovery.proposals import LineProposer
 from foretell.discovery.questions import Question
-from foretell.discovery.references import find_values
 from foretell.discovery.roots import Roots, list_installable_charts
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_folder_line
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
-from foretell.discovery.terraform.variants import StackVariant
 from foretell.discovery.values import EnvironmentFiles, find_values_files
-from foretell.inventory.load.schema import DiscoveryModel, StackListModel
+from foretell.errors import InvalidRequest
+from foretell.inventory.load.schema import AppListModel, DiscoveryModel, StackListModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
+from foretell.model.names import TargetNames
+from foretell.text.nested import get_field
 from foretell.text.paths import list_parents, matches_any
-
-
-class Tool(StrEnum):
-    """How a target is rendered. It's also the name of the job agent."""
-
-    HELM = "helm"
-    APP_OF_APPS = "app-of-apps"
-    KUSTOMIZE = "kustomize"
-    MANIFESTS = "manifests"
-    HELMFILE = "helmfile"
-    JSONNET = "jsonnet"
-    TERRAFORM = "terraform"
-
-
-@dataclass(frozen=True, slots=True)
-class DiscoveredTarget:
-    """A chart, folder or file to plan in one environment, in the revision at position `revision`.
-
-    `files` are its values or variables files, and `exclude` has globs relative to `path`.
-    `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
-    With `lacks_owner`, Flux or Argo CD deploys the repository, but no object names this path.
-
-    `list_line` is a stack's line for `discovery.stacks`. If the base revision doesn't count a
-    stack's folder as one of its environment, the stack `is_newcomer`.
-    """
-
-    revision: int
-    tool: Tool
-    path: str
-    deployment: str
-    environment: str = ""
-    resource: str = ""
-    files: tuple[str, ...] = ()
-    exclude: tuple[str, ...] = ()
-    release_name: str = ""
-    helmfile_environment: str = ""
-    variant: StackVariant = field(default_factory=StackVariant)
-    cluster_secrets: tuple[str, ...] = ()
-    lacks_owner: bool = False
-    list_line: str = ""
-    is_newcomer: bool = False
-
-    @property
-    def identifier(self) -> str:
-        """The identifier of its resource."""
-        return "/".join(self.names)
-
-    @property
-    def names(self) -> tuple[str, str, str]:
-        """What identifies the target in both revisions."""
-        return self.deployment, self.environment, self.resource
+from foretell.text.yaml.reading import load_documents
 
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
-    """The targets of all revisions. `repo_aliases` are the URLs of the repository."""
+    """The targets of all revisions, and what a person may want to correct.
+
+    `proposals` has a line of `discovery.apps` for the path of each target and question.
+    `from_workflows` are the paths whose line says what CI runs.
+    """
 
     targets: Sequence[DiscoveredTarget]
-    repo_aliases: Sequence[str]
+    aliases: RepositoryAliases
     questions: Sequence[Question]
     stacks: RepositoryStackFinder
+    apps: AppList
+    proposals: Mapping[str, Any]
+    from_workflows: Collection[str]
 
 
 def build_graph(
-    files: RepositoryFiles, name: str, url: str, settings: DiscoveryModel
+    files: RepositoryFiles, url: str, settings: DiscoveryModel
 ) -> tuple[SourceGraph, RepositoryAliases]:
-    """Return the graph and the URLs of the repository called `name`, whose remote is `url`."""
+    """Return the graph and the URLs of the repository whose remote is `url`."""
     layout = read_layout(files)
-    aliases = RepositoryAliases(layout, name, [*settings.repo_aliases, url])
+    aliases = RepositoryAliases(layout, url, settings)
     values_files = find_values_files(layout, list_installable_charts(layout))
     return SourceGraph(layout, aliases, values_files), aliases
 
@@ -116,33 +81,39 @@ def build_targets_at(
 
 def discover(
     files: RepositoryFiles,
-    name: str,
-    url: str,
+    origin: tuple[str, str],
     settings: DiscoveryModel,
     stack_lists: Sequence[StackListModel],
+    app_lists: Sequence[AppListModel | None],
 ) -> Discovery:
-    """Find the targets of the repository called `name`. `url` is its git remote, or "".
+    """Find the targets of a repository. `origin` has its name, and its git remote or "".
 
-    `stack_lists` has the list of Terraform stacks of each revision, or is empty.
+    The lists are those in each revision's own inventory, or are empty.
     """
-    graph, aliases = build_graph(files, name, url, settings)
-    layout, values_files = graph.layout, graph.values_files
-    roots = Roots(layout, graph, values_files)
+    name, url = origin
+    graph, aliases = build_graph(files, url, settings)
+    roots = Roots(graph.layout, graph, graph.values_files)
     builder = _TargetBuilder(graph, roots.deployed, settings)
-    stacks = RepositoryStackFinder(layout, settings, stack_lists)
-    targets = [*builder.build_all(roots, stacks.included), *_build_stacks(stacks)]
-    targets = _keep_names_of_moved_targets(targets, files, graph)
-    targets = _name_targets(_share_cluster_secrets(targets, layout, graph), name)
+    stacks = RepositoryStackFinder(graph.layout, settings, stack_lists)
+    targets = builder.add_declared(builder.build_all(roots, stacks.included), app_lists)
+    proposer = LineProposer(files, targets, partial(build_targets_at, graph, settings=settings))
+
+    targets = _keep_names_of_moved_targets([*targets, *_build_stacks(stacks)], files, graph)
+    targets = _name_targets(_share_cluster_secrets(targets, graph.layout, graph), name)
     targets = _mark_ownerless(targets, graph, settings)
-    answered = [*settings.include, *settings.exclude]
-    questions = [
-        question
-        for question in (*roots.questions, *builder.questions, *_ask_about_removed(targets, files))
-        if not matches_any(question.paths[0], answered)
-    ]
-    if not settings.repo_aliases:
-        questions += aliases.questions
-    return Discovery(targets, aliases.urls, questions, stacks)
+
+    questions = []
+    removed = _ask_about_removed(targets, files)
+    for question in (*roots.questions, *builder.questions, *removed, *proposer.questions):
+        source, path = question.source or "", question.paths[0]
+        is_answered = builder.apps.has_answer(source) or builder.apps.is_undeployed(path)
+        if not (is_answered or matches_any(path, [*settings.include, *settings.exclude])):
+            questions.append(
+                replace(question, answer=declare_path(source, proposer.propose(source)))
+            )
+    return Discovery(
+        targets, aliases, questions, stacks, builder.apps, proposer.lines, proposer.from_workflows
+    )
 
 
 class _TargetBuilder:
@@ -153,19 +124,57 @@ class _TargetBuilder:
         self._files, self._deployed = graph.layout.files, deployed
         self.questions: list[Question] = []
 
+    @cached_property
+    def apps(self) -> AppList:
+        return AppList(self._settings.apps, self._layout)
+
+    def _is_left_out(self, path: str) -> bool:
+        return matches_any(path, self._settings.exclude) or self.apps.is_undeployed(path)
+
     def build_all(self, all_roots: Roots, stacks: Collection[str]) -> list[DiscoveredTarget]:
         """Return the targets of the roots, and of the included paths that aren't for `stacks`."""
         layout, files, settings = self._layout, self._files, self._settings
-        roots = {path for path in all_roots.paths if not matches_any(path, settings.exclude)}
+        roots = set(filterfalse(self._is_left_out, all_roots.paths))
         manifests = (roots & files.files).difference(layout.programs)
         included = {path for pattern in settings.include for path in files.find(pattern)}
         included = {path for path in included if not self._has_only_stacks(path, stacks)}
-        targets = list(self._build_manifests(sorted(manifests - included), all_roots))
-        for path in sorted((roots - manifests) | included):
-            targets += self.build(path)
-        for path in layout.helmfiles.roots:
-            if not matches_any(path, settings.exclude):
-                targets += self._build_helmfile(path)
+        guessed = filterfalse(self._is_in_declared_folder, manifests - included)
+        targets = list(self._build_manifests(sorted(guessed), all_roots))
+        helmfiles = filterfalse(self._is_left_out, layout.helmfiles.roots)
+        for path in dict.fromkeys((*sorted((roots - manifests) | included), *helmfiles)):
+            if not self.apps.has_answer(path):
+                targets += self.build(path)
+        return targets
+
+    def _is_in_declared_folder(self, manifest: str) -> bool:
+        """A subfolder for one environment, such as `k8s/prod`, isn't a part of `k8s`."""
+        folders = set(filterfalse(self._layout.is_package, self.apps.deployed))
+        return _find_manifest_folder(manifest, folders) in folders
+
+    def add_declared(
+        self, guessed: Sequence[DiscoveredTarget], app_lists: Sequence[AppListModel | None]
+    ) -> list[DiscoveredTarget]:
+        """Return the guessed targets, and those of `discovery.apps`. Raises InvalidRequest."""
+        layout, targets = self._layout, list(guessed)
+        separate = {*self.apps.deployed, *layout.charts, *layout.kustomizations, *self._deployed}
+        separate.update(target.path for target in guessed)
+        own_lists = [AppList(model, layout) for model in app_lists]
+        for path in sorted(self.apps.deployed):
+            guesses = list(self.build(path))
+            if not (layout.is_package(path) or path in self._deployed):
+                exclude = _escape_paths(path, self._list_other_paths(path, separate, set()))
+                guesses = [replace(guess, exclude=exclude) for guess in guesses]
+            for position, revision in enumerate(self._files.revisions):
+                own = [guess for guess in guesses if guess.revision == position]
+                for target in self.apps.declare(path, own):
+                    is_typo = not self._files.files.issuperset(target.files)
+                    if is_typo or revision.files.issuperset(target.files) or not own_lists:
+                        targets.append(target)
+                        continue
+                    # A change adds, renames or deletes a values file together with its line.
+                    for other in own_lists[position].declare(path, own):
+                        if other.names == target.names:
+                            targets.append(replace(target, files=other.files))
         return targets
 
     def _has_only_stacks(self, path: str, stacks: Collection[str]) -> bool:
@@ -174,7 +183,9 @@ class _TargetBuilder:
         return path in stacks or not any(is_within(x, {path}) for x in self._layout.manifests)
 
     def build(self, path: str) -> Iterator[DiscoveredTarget]:
-        """Yield the targets of a chart, a program, a folder or a manifest."""
+        """Yield the targets of a helmfile, a chart, a program, a folder or a manifest."""
+        if path in self._layout.helmfiles.roots:
+            return self._build_helmfile(path)
         if path in self._layout.charts and path not in self._layout.kustomizations:
             return self._build_chart(path, self._graph.values_files.get(path, ()))
         return iter(list(self._build_program(path)) or self._build_folder(path))
@@ -217,6 +228,7 @@ class _TargetBuilder:
             groups[_find_manifest_folder(file, folders)].append(file)
         separate = {
             *groups,
+            *self.apps.deployed,
             *layout.charts,
             *layout.kustomizations,
             *roots.deployed,
@@ -226,7 +238,7 @@ class _TargetBuilder:
         }
         for path, group in groups.items():
             others = self._list_other_paths(path, separate, {*group, *self._find_sources(group)})
-            exclude = tuple(glob.escape(other.removeprefix(f"{path}/")) for other in others)
+            exclude = _escape_paths(path, others)
             revisions = frozenset[int]().union(*map(self._files.list_revisions, group))
             for target in _make_targets(Tool.MANIFESTS, path, revisions):
                 yield replace(target, exclude=exclude)
@@ -249,22 +261,30 @@ class _TargetBuilder:
         for path in self._files.list_children(folder):
             # A change must not hide its new manifests by naming their folder `fixtures`. And no
             # manifest is skipped for its own name, because kubectl applies hidden files too.
-            is_old = 0 in self._files.list_revisions(path)
+            # In a folder such as `examples`, only a line of the inventory can have led here.
+            is_old = 0 in self._files.list_revisions(path) and not self._is_in_declared_example(
+                path
+            )
             name = path if path in self._files.files else f"{path}/"
             is_other = (
                 path in separate
                 or (is_old and is_skipped(f"{folder}/" if path in self._layout.manifests else name))
                 or matches_any(path, self._settings.exclude)
+                or self.apps.is_left_out_of_folder(path)
             )
             if is_other and own.isdisjoint(self._files.list_files(path)):
                 yield path
             else:
                 yield from self._list_other_paths(path, separate, own)
 
+    def _is_in_declared_example(self, path: str) -> bool:
+        declared = (folder for folder in list_parents(path) if folder in self.apps.deployed)
+        return any(is_skipped(f"{folder}/") for folder in declared)
+
     def _build_chart(self, chart: str, values_files: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each environment of a chart."""
         name = posixpath.basename(chart)
-        chart_name = "".join(find_values("name", self._layout.charts[chart])[:1])
+        chart_name = _read_chart_name(self._files, chart)
         # A chart called `sandbox` isn't an environment, but `envs/sandbox` is.
         path = chart if is_in_environments_folder(chart) else posixpath.dirname(chart)
         environment = read_names(path).environment
@@ -308,9 +328,10 @@ class _TargetBuilder:
             file
             for file in candidates
             if not matches_any(file, self._settings.exclude)
+            and (path in self.apps.deployed or not self.apps.is_undeployed(file))
             and (file.startswith(f"{path}/") or not is_within(file, self._deployed))
         ]
-        split = EnvironmentFiles(self._files, path, candidates, self._settings.shared_values)
+        split = EnvironmentFiles(self._files, path, candidates)
         self.questions += split.questions
         environments = [
             split.list_files(self._files.revisions[target.revision]) for target in targets
@@ -324,6 +345,20 @@ class _TargetBuilder:
                 yield target
             for environment, files in files_by_environment.items():
                 yield replace(target, environment=environment, files=files)
+
+
+def _escape_paths(folder: str, paths: Iterable[str]) -> tuple[str, ...]:
+    return tuple(glob.escape(path.removeprefix(f"{folder}/")) for path in paths)
+
+
+def _read_chart_name(files: RepositoryFiles, chart: str) -> str:
+    """Return the name in the first valid version of Chart.yaml, or ""."""
+    for revision in files.revisions:
+        content = revision.read(posixpath.join(chart, "Chart.yaml")) or b""
+        with suppress(InvalidRequest):
+            for document in load_documents(content, source=chart):
+                return str(get_field(document.value, "name") or "")
+    return ""
 
 
 def _build_stacks(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
@@ -446,7 +481,7 @@ def _mark_ownerless(
 
     def lacks_owner(target: DiscoveredTarget) -> bool:
         is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included
-        return not (is_listed or graph.list_objects(target.path))
+        return not (is_listed or target.is_declared or graph.list_objects(target.path))
 
     marked = (replace(target, lacks_owner=lacks_owner(target)) for target in targets)
     return [
@@ -466,6 +501,7 @@ def _ask_about_removed(
         target.path
         for target in targets
         if target.names not in kept and target.tool not in (Tool.TERRAFORM, Tool.HELMFILE)
+        if not target.lacks_owner
     }
     for path in sorted(paths):
         if last not in files.list_revisions(path):
@@ -473,7 +509,7 @@ def _ask_about_removed(
                 f"Was {path} deployed? The guess is yes, so its objects show as deleted. If it "
                 "wasn't, removing it deletes nothing.",
                 (path,),
-                {},
+                source=path,
             )
 
 
@@ -489,8 +525,11 @@ def _name_targets(targets: Sequence[DiscoveredTarget], repository: str) -> list[
     def fill_in(target: DiscoveredTarget) -> DiscoveredTarget:
         slug = make_slug(target.deployment or repository)
         is_first_tool = target.tool is min(tools_by_slug[slug], key=list(Tool).index)
+        place = target.resource or target.environment
+        names = TargetNames(slug, place and shorten(place), target.has_declared_name)
         return replace(
             target,
+            report_names=None if target.tool is Tool.TERRAFORM else names,
             deployment=slug if is_first_tool else f"{slug}-{target.tool}",
             environment=shorten(target.environment or repository),
             resource=shorten(target.resource or slug),
@@ -500,6 +539,8 @@ def _name_targets(targets: Sequence[DiscoveredTarget], repository: str) -> list[
     counts = Counter((target.revision, target.names) for target in named)
     clashes = {key for (_, key), count in counts.items() if count > 1}
     return [
-        replace(target, resource=shorten(f"./{target.path}")) if target.names in clashes else target
+        replace(target, resource=shorten(f"./{target.path}"), report_names=None)
+        if target.names in clashes
+        else target
         for target in named
     ]

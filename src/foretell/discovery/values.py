@@ -3,8 +3,7 @@
 import posixpath
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import Iterator, Sequence
 
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
@@ -40,7 +39,7 @@ def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[s
             )
         elif is_skipped(file) or any(map(layout.is_package, list_parents(file))):
             continue
-        elif len(charts) == 1 and ("values" in file or is_in_environments_folder(file)):
+        elif len(charts) == 1 and _may_be_for_only_chart(file, charts[0]):
             owners = list(charts)
         else:
             # `web/config/prod.yaml` is for the application, and `deploy/web/prod.yaml` for Helm.
@@ -54,6 +53,15 @@ def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[s
     return files_by_chart
 
 
+def _may_be_for_only_chart(file: str, chart: str) -> bool:
+    """The word in a name such as `expected_values.yml` counts only among deployment files."""
+    *folders, name = file.split("/")
+    if name.startswith("values") or is_in_environments_folder(file):
+        return True
+    is_near = folders[:1] in ([], chart.split("/")[:1]) or is_generic(folders[0])
+    return "values" in file and (is_near or any("values" in folder for folder in folders[:2]))
+
+
 def _is_values_file_in(chart: str, file: str) -> bool:
     path = file.removeprefix(f"{chart}/")
     if _STANDARD_CHART_FILE.fullmatch(path) or is_skipped(path):
@@ -62,17 +70,13 @@ def _is_values_file_in(chart: str, file: str) -> bool:
 
 
 class EnvironmentFiles:
-    """The values files of the chart `owner`, by environment.
-
-    `answers` maps globs to whether other environments also load a file.
-    """
+    """The values files of the chart `owner`, by environment."""
 
     def __init__(
         self,
         files: RepositoryFiles,
         owner: str,
         candidates: Sequence[str],
-        answers: Mapping[str, bool],
     ) -> None:
         self._files, self._owner = files, owner
         self._candidates = candidates
@@ -86,7 +90,7 @@ class EnvironmentFiles:
         ranked = sorted(names, key=lambda file: (-counts[patterns[file]], "values" not in file))
         self._names = {file: names[file] for file in ranked}
         self.questions: list[Question] = []
-        self._layers = [file for file in ranked if self._is_layer(file, answers)]
+        self._layers = [file for file in ranked if self._is_layer(file)]
         self._layers.sort(key=lambda file: (not is_shared(names[file]), names[file]))
         self.questions += self._ask_about_other_files()
 
@@ -95,23 +99,19 @@ class EnvironmentFiles:
         stem = posixpath.splitext(posixpath.basename(file))[0]
         return name or (stem if is_shared(stem) else "")
 
-    def _is_layer(self, file: str, answers: Mapping[str, bool]) -> bool:
+    def _is_layer(self, file: str) -> bool:
         """Return whether other environments load this file before their own. Asks if unsure."""
         name = self._names[file]
         others = sorted({other for other in self._names.values() if _may_load(other, name)})
-        for pattern, answer in answers.items():
-            if fnmatchcase(file, pattern):
-                return answer
         if not others or self._names_itself_like_the_others(file):
             return False
         # `base` is also a name for a site, but hardly next to `staging` and `prod`.
         guess = is_shared(name) and (name != "base" or any(map(is_stage, others)))
         text = (
             f"Do other environments of {self._owner or 'the chart'}, such as {others[0]}, also "
-            f"load {file}? The guess is {'yes' if guess else 'no'}. To answer, set the file to "
-            "true or false under `discovery.sharedValues` in the inventory."
+            f"load {file}? The guess is {'yes' if guess else 'no'}."
         )
-        self.questions.append(Question(text, (file,), {"sharedValues": {file: guess}}))
+        self.questions.append(Question(text, (file,), source=self._owner))
         return guess
 
     def _names_itself_like_the_others(self, file: str) -> bool:
@@ -131,20 +131,11 @@ class EnvironmentFiles:
         owner = self._owner or "the chart"
         for file in self._candidates:
             if file not in used:
-                yield Question(
-                    f"Do you deploy {owner} with {file}? The guess is no. If you do, list the "
-                    "files under `discovery.overrides` in the inventory. Otherwise, add the file "
-                    "to `discovery.exclude`.",
-                    (file,),
-                    {"exclude": [file]},
-                )
+                text = f"Do you deploy {owner} with {file}? The guess is no."
+                yield Question(text, (file,), source=self._owner)
             elif not self._is_clearly_related(file):
-                yield Question(
-                    f"Does {file} have values for {owner}? The guess is yes. If it doesn't, add it "
-                    "to `discovery.exclude` in the inventory.",
-                    (file,),
-                    {"exclude": [file]},
-                )
+                text = f"Does {file} have values for {owner}? The guess is yes."
+                yield Question(text, (file,), source=self._owner)
 
     def _is_clearly_related(self, file: str) -> bool:
         is_inside = file.startswith(f"{self._owner}/")

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from foretell.engine.store.rows import FinalStatus
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Assumption, AssumptionKind, Doubt, is_unknown
+from foretell.model.doubt import Assumption, AssumptionKind, Doubt, is_unknown, make_answer
 from foretell.model.result import Done, Kind, KindResult, SourceUse, Status
 from foretell.model.revision import is_pinned
 from foretell.model.rollup import CRASH_REASONS
@@ -24,6 +24,8 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     assumption = context.assumption
     if assumption is None:
         return response
+    if assumption.kind is AssumptionKind.DEFAULT_VALUES:
+        return _remark_on_defaults(response, assumption)
     if isinstance(response, Done):
         done = response
     elif response.status is Status.ERRORED and response.reason not in CRASH_REASONS:
@@ -42,6 +44,14 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     return _assume(done, assumption, context) if needs_doubt else response
 
 
+def _remark_on_defaults(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:
+    """The defaults are a real use of a chart, so their errors and findings count."""
+    if not (isinstance(response, Done) and response.is_affected):
+        return response
+    doubt = Doubt(Reason.DEFAULT_VALUES, assumption.detail, is_standing=True)
+    return replace(response, doubts=(*response.doubts, doubt))
+
+
 def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Done:
     if not done.is_affected:
         return done
@@ -50,10 +60,16 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
     if assumption.kind is AssumptionKind.THIS_REVISION:
         owners = [use for use in done.uses if use.has_other_source and use.owner]
         detail = describe_sources(owners) if owners else assumption.detail
-        doubt = Doubt(Reason.ASSUMED_SOURCE, detail)
+        answer = confirm_sources(owners) if owners else assumption.answer
+        doubt = Doubt(Reason.ASSUMED_SOURCE, detail, answer=answer)
     else:
         is_in_both_revisions = bool(context.current and context.proposed)
-        doubt = Doubt(Reason.RENDERED_ALONE, assumption.detail, is_standing=is_in_both_revisions)
+        doubt = Doubt(
+            Reason.RENDERED_ALONE,
+            assumption.detail,
+            is_standing=is_in_both_revisions,
+            answer=assumption.answer,
+        )
     return replace(done, doubts=(*done.doubts, doubt), is_input_complete=False)
 
 
@@ -69,10 +85,7 @@ def _excuse_failure(done: Done) -> Done:
 def describe_sources(owners: Sequence[SourceUse]) -> str:
     """Say that owners were followed into the planned revision, and what would confirm that."""
     if names := sorted({f"`{use.missing_source}`" for use in owners if use.missing_source}):
-        return (
-            f"it is planned as if the GitRepository {join_names(names)} were this repository. To "
-            "confirm that, commit the GitRepository beside the object that uses it"
-        )
+        return f"it is planned as if the GitRepository {join_names(names)} were this repository"
     if not any(use.files or not use.owner for use in owners):
         revisions = join_names(sorted({f"`{use.revision}`" for use in owners}))
         return (
@@ -82,15 +95,20 @@ def describe_sources(owners: Sequence[SourceUse]) -> str:
     return f"it {describe_revisions(owners)}"
 
 
+def confirm_sources(owners: Sequence[SourceUse]) -> str:
+    """Return the answer that makes the assumption of `describe_sources` true, or ""."""
+    if names := sorted({use.missing_source for use in owners} - {""}):
+        return make_answer(repoAliases=[f"GitRepository/{name}" for name in names])
+    branch, *others = {use.revision.removeprefix("refs/heads/") for use in owners}
+    return "" if others or is_pinned(branch) else make_answer(branch=branch)
+
+
 def describe_revisions(owners: Sequence[SourceUse]) -> str:
     """Say when owners that track other revisions get the change, and what to do about it."""
     revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
     names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
     if all(map(is_pinned, revisions)):
-        return (
-            f"is pinned to {names}, and is deployed when this reaches a revision that it tracks. "
-            "To leave it out, add its files to `discovery.exclude`"
-        )
+        return f"is pinned to {names}, and is deployed when this reaches a revision that it tracks"
     return (
         f"is deployed when this reaches {names}. If you merge into that branch, set "
         "`discovery.branch`"

@@ -10,6 +10,7 @@ from foretell.engine.validate import PolicyGate
 from foretell.model.context import DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
+from foretell.model.names import TargetNames
 from foretell.model.result import Done
 from foretell.model.verdict import Verdict, judge_findings
 
@@ -31,6 +32,8 @@ async def judge_response(
 ) -> Judgment:
     """Return the verdicts of the findings and of the rules. Only `policies` need a `gate`."""
     response = apply_assumption(context, response)
+    if isinstance(response, Done):
+        response = _add_names(response, context)
     parts = list_parts(context, response) if isinstance(response, Done) else []
 
     rule_verdicts: tuple[Verdict, ...] = ()
@@ -49,6 +52,14 @@ async def judge_response(
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
     verdicts = (*judge_findings(done.results, done.doubts), *rule_verdicts)
     return Judgment(done, verdicts, judged_parts)
+
+
+def _add_names(done: Done, context: DispatchContext) -> Done:
+    names = TargetNames.from_metadata(context.side.resource.get("metadata", {}))
+    if names is None:
+        return done
+    parts = {name: replace(part, names=names) for name, part in done.parts.items()}
+    return replace(done, names=names, parts=parts)
 
 
 def _amend_findings(done: Done, identifier: str, amendments: Sequence[Amendment]) -> Done:

@@ -69,6 +69,7 @@ async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitRe
         record.questions,
         report.github,
         record.inventory_changes,
+        answers=record.answers,
         is_whole=not webhook.other_deployment_count,
     )
     return replace(commit, risk=assess_risk(commit))

@@ -8,21 +8,27 @@ what an assumption does to a target's verdicts.
 An *owner* is the Flux or Argo CD object that deploys a folder or a chart.
 """
 
-from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+import glob
+import os
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
 
-from foretell.discovery.alone import find_lone_sources
+from foretell.discovery.alone import LoneSources, find_declared_files, find_lone_sources
+from foretell.discovery.answers import declare_path
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.revisions import RevisionInventories
-from foretell.engine.assumptions import describe_sources
+from foretell.discovery.target import Tool
+from foretell.engine.assumptions import confirm_sources, describe_sources
+from foretell.engine.coverage.inputs import InputType
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
 from foretell.gate.planner import Planner
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import open_checkouts
+from foretell.kubernetes.sources.files import is_within, open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.doubt import Assumption, AssumptionKind, make_answer
 from foretell.model.plan import TargetId
 from foretell.model.result import SourceUse
 from foretell.model.rollup import (
@@ -33,9 +39,25 @@ from foretell.model.rollup import (
     select_affected,
 )
 from foretell.model.summary import PlanReport, summarize
+from foretell.reasons import Reason
+from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import is_blocked
 from foretell.text.paths import matches_any
 
+_MAX_SINGLE_FILES = 3
+_UNDEPLOYED = "according to the inventory, nothing deploys it"
+_STRAY = "nothing is known to deploy it. If you have applied it by hand, its objects stay"
+_ABOUT_WHERE = frozenset(
+    {
+        Reason.UNKNOWN_CLUSTERS,
+        Reason.CLUSTER_DATA,
+        Reason.MISSING_SOURCE,
+        Reason.NOT_ALLOWED,
+        Reason.OTHER_REVISION,
+        Reason.OWN_ARTIFACT,
+    }
+)
+"""The reasons why it can be unknown whether and where an owner deploys a path."""
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the owners of each file, if any, do with it."""
@@ -44,12 +66,21 @@ Uses = Mapping[str, Sequence[SourceUse]]
 def remove_unproven_targets(
     change: PlannedChange, reports: Sequence[PlanReport]
 ) -> list[PlanReport]:
-    """Remove the targets without an owner that would say "No changes" about a changed file."""
+    """Remove the targets without an owner that would claim too much.
+
+    That's "No changes" about a changed file, or a deletion for a manifest that nothing lists.
+    """
     unproven = set()
     for rollup in _list_targets(reports):
-        is_ownerless = rollup.target.resource_identifier in change.assumptions
-        is_quiet = rollup.has_changes is False and not is_blocked(rollup)
-        if is_ownerless and is_quiet and rollup.changed_files:
+        assumption = change.assumptions.get(rollup.target.resource_identifier)
+        is_ownerless = assumption and assumption.kind is AssumptionKind.NO_OWNER
+        if not (is_ownerless and rollup.changed_files) or is_blocked(rollup):
+            continue
+        is_plain = rollup.agents[0].invocation.agent.name == Tool.MANIFESTS
+        only_deletes = not any(
+            os.path.lexists(change.changes.head / x) for x in rollup.changed_files
+        )
+        if rollup.has_changes is False or (is_plain and only_deletes):
             unproven.add(rollup.target.id)
     return _remove_targets(reports, unproven)
 
@@ -62,27 +93,65 @@ class Assumer:
     planner: Planner
     reports: list[PlanReport]
     files: tuple[ChangedFile, ...]
+    answers: list[str] = field(default_factory=list)
+    """For the files that are still not covered: the settings that would cover them."""
+    _settled: set[str] = field(default_factory=set)
 
     async def render_remaining_files(self) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
         """Return the reports and the changed files."""
-        await self._assume_this_revision()
+        declared = {}
+        if self.change.discovery.get("apps"):
+            declared = await self.planner.isolation.run(_find_declared_files, self.change)
+        self._accept_deployed({path for path, is_deployed in declared.items() if is_deployed})
+        await self._assume_this_revision()  # an owner that names a file outweighs "not deployed"
+        # A line that deploys a path knows nothing of a file that the change adds there.
+        new = {path for path in declared if not os.path.lexists(self.change.changes.base / path)}
+        self._accept_undeployed({path for path in declared if not (declared[path] and path in new)})
         await self._assume_owners_are_deployed()
         await self._render_without_owners()
         return self.reports, self.files
 
+    def _accept_deployed(self, paths: Set[str]) -> None:
+        """The inventory says where these files go, so it doesn't matter that an owner can't."""
+        targets = _list_targets(self.reports)
+        answered = {rollup.target.id for rollup in targets if _only_asks_where(rollup, paths)}
+        shown = {
+            x
+            for rollup in targets
+            if rollup.target.id not in answered
+            for x in rollup.changed_files
+        }
+        answered -= {rollup.target.id for rollup in targets if not rollup.changed_files <= shown}
+        self.reports = _remove_targets(self.reports, answered)
+        self._settled |= paths & shown
+
+    def _accept_undeployed(self, declared: Set[str]) -> None:
+        """Stop warning about the unread files that the inventory has spoken for."""
+
+        def excuse(file: ChangedFile) -> ChangedFile:
+            is_answered = file.path in declared or matches_any(file.path, self._ignored)
+            if not (file.is_unread and is_answered) or file.blocks:
+                return file
+            note = _UNDEPLOYED if file.coverage is Coverage.NOT_COVERED else ""
+            return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
+
+        self.files = tuple(map(excuse, self.files))
+
+    @property
+    def _ignored(self) -> list[str]:
+        exemptions = (path for policy in self.change.policies for path in policy.undeployed_paths)
+        return [*self.change.excluded, *exemptions]
+
     def _find_unrendered_files(self) -> Uses:
         """Return the files that no target reads, or whose owner can't be followed."""
-        ignored = list(self.change.excluded)
-        for policy in self.change.policies:
-            ignored += policy.undeployed_paths
         unrendered: dict[str, list[SourceUse]] = {}
         for file in self.files:
-            if file.is_unread and not matches_any(file.path, ignored):
+            if file.is_unread and not matches_any(file.path, self._ignored):
                 unrendered[file.path] = []
         uses = _list_uses(self.reports)
         for use in uses:
             if use.obstacle:
-                for path in use.files:
+                for path in sorted(set(use.files) - self._settled):
                     unrendered[path] = []
         for use in uses:
             for path in unrendered.keys() & use.files:
@@ -101,7 +170,9 @@ class Assumer:
             others = [use for use in _list_uses([report]) if use.has_other_source]
             if not any(use.obstacle or has_unread_files for use in others):
                 continue
-            assumption = Assumption(AssumptionKind.THIS_REVISION, describe_sources(others))
+            assumption = Assumption(
+                AssumptionKind.THIS_REVISION, describe_sources(others), confirm_sources(others)
+            )
             inputs = _assume_for_all(self.change.get_inputs(report.deployment_slug), assumption)
             (second,) = await self.planner.only_affected().plan([inputs])
             first_targets = {_identify(rollup): rollup for rollup in report.targets}
@@ -135,19 +206,45 @@ class Assumer:
         uses = self._find_unrendered_files()
         if not uses:
             return
-        reports, unlisted = await self._plan_alone(uses, starts_at_owners=False)
+        reports, lone = await self._plan_alone(uses, starts_at_owners=False)
         tried = select_affected(_list_targets(reports))
         self._add_lone_targets(reports, [rollup for rollup in tried if _has_news(rollup, uses)])
-        self.files = tuple(_explain_unread(file, tried, unlisted) for file in self.files)
+        self.files = tuple(_explain_unread(file, tried, lone) for file in self.files)
+        self.answers += self._list_answers(tried, lone)
+
+    def _list_answers(self, tried: Sequence[TargetRollup], lone: LoneSources) -> Iterator[str]:
+        """Yield the lines of the sources that read a file that isn't covered, or else its own."""
+        asked = {path for question in self.change.questions for path in question.paths}
+        unread = []
+        for file in self.files:
+            if not (file.is_unread and file.coverage is Coverage.NOT_COVERED):
+                continue
+            readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
+            for target in readers:
+                yield lone.assumptions[target.resource_identifier].answer
+            is_for_stacks = file.input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT)
+            if not (readers or is_for_stacks or is_within(file.path, asked)):
+                unread.append(file.path)
+        for path in self._join_neighbors(unread):
+            yield make_answer(**declare_path(glob.escape(path), []))
+
+    def _join_neighbors(self, paths: Sequence[str]) -> Sequence[str]:
+        """Return the common folder of many files, unless it's known to have something deployed."""
+        folder = posixpath.commonpath(paths) if len(paths) > _MAX_SINGLE_FILES else ""
+        deployed = [path for path, _ in (self.change.proposals or {}).values()]
+        deployed += [file.path for file in self.files if not file.is_unread]
+        if folder and not any(is_within(path, {folder}) for path in deployed):
+            return [folder]
+        return paths
 
     async def _plan_alone(
         self, uses: Uses, *, starts_at_owners: bool
-    ) -> tuple[list[PlanReport], frozenset[str]]:
-        """Return the reports for these files, and the files that no kustomization lists."""
-        all_inputs, unlisted = await self.planner.isolation.run(
+    ) -> tuple[list[PlanReport], LoneSources]:
+        """Return the reports for these files, and what was found out about them."""
+        all_inputs, lone = await self.planner.isolation.run(
             _find_lone_sources, self.change, uses, starts_at_owners
         )
-        return await self.planner.only_affected().plan(all_inputs), unlisted
+        return await self.planner.only_affected().plan(all_inputs), lone
 
     def _add_lone_targets(
         self, lone_reports: Sequence[PlanReport], shown: Sequence[TargetRollup]
@@ -193,18 +290,33 @@ def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
 
 def _find_lone_sources(
     change: PlannedChange, uses: Uses, starts_at_owners: bool
-) -> tuple[Sequence[PlanInputs], frozenset[str]]:
+) -> tuple[Sequence[PlanInputs], LoneSources]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
-    lone = find_lone_sources(
-        files, (origin.name, origin.url), settings, uses, starts_at_owners=starts_at_owners
-    )
+    lone = find_lone_sources(files, origin.url, settings, uses, starts_at_owners=starts_at_owners)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
     base, head = (add_items(empty, content) for content in lone.inventories)
     inventories = RevisionInventories(base, head, assumptions=lone.assumptions)
-    return inventories.make_plan_inputs(change.base, change.head, change.changes), lone.unlisted
+    return inventories.make_plan_inputs(change.base, change.head, change.changes), lone
+
+
+def _find_declared_files(change: PlannedChange) -> dict[str, bool]:
+    files = open_checkouts(change.changes.base, change.changes.head)
+    settings = DiscoveryModel.model_validate(change.discovery)
+    return find_declared_files(files, change.origin.url, settings, change.changes.files)
+
+
+def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:
+    """Return whether a target says nothing but that its owners may deploy these files."""
+    reasons = {doubt.reason for doubt in list_open_doubts(rollup)}
+    has_objects = any(change.is_object for change in rollup.resources)
+    if has_objects or is_blocked(rollup) or not rollup.changed_files <= paths:
+        return False
+    if Reason.OWN_ARTIFACT in reasons:  # the old artifact doesn't matter
+        return reasons <= {Reason.OWN_ARTIFACT, Reason.NOT_FETCHED}
+    return bool(rollup.changed_files) and _lacks_only_owners(rollup) and reasons <= _ABOUT_WHERE
 
 
 def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) -> bool:
@@ -264,20 +376,21 @@ def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFil
 
 
 def _explain_unread(
-    file: ChangedFile, tried: Sequence[TargetRollup], unlisted: Set[str]
+    file: ChangedFile, tried: Sequence[TargetRollup], lone: LoneSources
 ) -> ChangedFile:
     """Say why a file is still not covered. A kustomization's tests and examples needn't be."""
     if not file.is_unread:
         return file
-    if file.path in unlisted and is_skipped(file.path) and not file.blocks:
+    if file.path in lone.strays:
+        return ChangedFile(file.path, Coverage.NO_INPUT, note=_STRAY)
+    if file.path in lone.unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
     readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
     if readers:
         advice = (
-            f"nothing is known to deploy {readers[0].resource_name}. On its own, no object "
-            "changes. If it's deployed, add it to `discovery.include`"
+            f"nothing is known to deploy {readers[0].resource_name}. On its own, no object changes"
         )
-    elif file.path in unlisted:
+    elif file.path in lone.unlisted:
         advice = _UNLISTED
     else:
         return file

@@ -20,6 +20,7 @@ from foretell.model.doubt import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
 from foretell.system.reads import Changes
+from foretell.text.nested import get_map
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +28,8 @@ class PlannedChange:
     """What to plan for the `changes` between the revisions `base` and `head`, and how to judge it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
-    the base's settings. `inventory_changes` are those of `CommitReport`. `questions` and
-    `assumptions` are those of `RevisionInventories`.
+    the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,
+    `assumptions` and `proposals` are those of `RevisionInventories`.
     """
 
     base: Source
@@ -44,11 +45,19 @@ class PlannedChange:
     compare: CompareSettings
     assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
+    proposals: Mapping[str, tuple[str, Any]] | None = None
 
     @property
     def excluded(self) -> Sequence[str]:
         """The globs that discovery leaves out."""
         return list(self.discovery.get("exclude", ()))
+
+    @property
+    def undeployed(self) -> Sequence[str]:
+        """Those globs, and the ones that `discovery.apps` gives no environment."""
+        lines = get_map(self.discovery, "apps", "paths")
+        paths = (path.strip("/") for path, line in lines.items() if not line["environments"])
+        return [*self.excluded, *paths]
 
     @property
     def tag(self) -> str:
@@ -96,8 +105,8 @@ class PlannedChange:
         files = accounting.account_for(self.changes.files)
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
-        files = mark_blocking_files(files, self.policies, self.excluded, self.changes.head)
-        return excuse_other_files(files, targets)
+        files = mark_blocking_files(files, self.policies, self.undeployed, self.changes.head)
+        return excuse_other_files(files, targets, is_discovered=self.proposals is not None)
 
 
 def _name_renderer(file_name: str) -> str:

@@ -11,6 +11,7 @@ comment. `forges/pipeline.py` posts it in a pipeline, and `forges/github/reporte
 from collections.abc import Sequence
 from dataclasses import replace
 
+from foretell.gate.answers import collect_answers
 from foretell.gate.assumptions import Assumer, remove_unproven_targets
 from foretell.gate.change import PlannedChange
 from foretell.gate.planner import Planner
@@ -54,11 +55,13 @@ async def conclude_commit(
 
     # 4. Render the files that are left on an assumption. Only a plan of all deployments knows
     # which those are.
+    assumer = Assumer(change, planner, reports, files)
     if is_whole:
-        reports, files = await Assumer(change, planner, reports, files).render_remaining_files()
+        reports, files = await assumer.render_remaining_files()
 
     # 5. Sum it all up in one word, by which a workflow may merge the commit. A server assesses
-    # the risk again whenever it reads the report, because an override can change it.
+    # the risk again whenever it reads the report, because an override can change it. Also offer
+    # the settings that would end its doubts.
     report = CommitReport(
         planner.request.tag,
         _omit_emptied_deployments(reports, first_round),
@@ -70,7 +73,8 @@ async def conclude_commit(
             id: result.approval for id, result in planner.results.items() if result.approval
         },
     )
-    return replace(report, risk=assess_risk(report))
+    answers = collect_answers(change, report.targets, assumer.answers)
+    return replace(report, risk=assess_risk(report), answers=answers)
 
 
 def _omit_emptied_deployments(

@@ -102,7 +102,7 @@ async def read_local_change(
 
     sources = Sources(make_agent_settings(settings, trusted=True))
     changes = await sources.compare(base.source, head.source)
-    discovery = inventories.base.discovery
+    discovery = (inventories.head if is_edited else inventories.base).discovery
     return PlannedChange(
         base=base.source,
         head=head.source,
@@ -113,9 +113,12 @@ async def read_local_change(
         policies=inventories.merge_policies(),
         questions=inventories.questions,
         origin=origin,
-        discovery=discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        discovery=discovery.model_dump(
+            mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True
+        ),
         compare=inventories.base.compare,
         assumptions=inventories.assumptions,
+        proposals=inventories.proposals,
     )
 
 

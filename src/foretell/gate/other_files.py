@@ -12,16 +12,17 @@ _WITHOUT_SIGNS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 
 
 def excuse_other_files(
-    files: Iterable[ChangedFile], targets: Iterable[TargetRollup]
+    files: Iterable[ChangedFile], targets: Iterable[TargetRollup], *, is_discovered: bool
 ) -> tuple[ChangedFile, ...]:
     """Count as other files those that no target reads, if there is a reason to believe that.
 
-    A file that blocks stays as it is.
+    A file that blocks stays as it is. What a discovered target excludes is only a guess.
     """
     excluded_by: dict[str, str] = {}
     for rollup in targets:
         for use in rollup.uses:
-            excluded_by |= dict.fromkeys(use.excluded_files, use.owner or "its target")
+            if use.owner or not is_discovered:
+                excluded_by |= dict.fromkeys(use.excluded_files, use.owner or "its target")
 
     def excuse(file: ChangedFile) -> ChangedFile:
         if not file.is_unread or file.blocks:

@@ -22,7 +22,7 @@ from foretell.discovery.revisions import (
     load_revision,
     pair_listed_inventories,
 )
-from foretell.discovery.targets import DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
 from foretell.inventory.changes import ItemAction, compare_inventories
@@ -115,9 +115,12 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         policies=current.inventory.policies,
         questions=configs.planned.questions,
         origin=files.origin,
-        discovery=current.discovery.model_dump(mode="json", by_alias=True, exclude={"overrides"}),
+        discovery=current.discovery.model_dump(
+            mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True
+        ),
         compare=current.compare,
         assumptions=configs.planned.assumptions,
+        proposals=configs.planned.proposals,
         inventory_changes=tuple(inventory_changes),
     )
 
@@ -147,12 +150,13 @@ def _discover(
     both = open_checkouts(base, head)
     alone = discover_repository(RepositoryFiles(both.revisions[:1]), origin, current.discovery)
     # Otherwise, the head could pass off another repository as this one.
-    urls = alone.settings.model_dump(include={"branch", "repo_aliases", "allowed_sources"})
+    urls = current.discovery.model_dump(include={"branch", "repo_aliases", "allowed_sources"})
 
     def discover(settings: DiscoveryModel) -> DiscoveredRepository:
         settings = settings.model_copy(update=urls)
         lists = current.discovery.stacks, proposed.discovery.stacks
-        return replace(discover_repository(both, origin, settings, lists), settings=settings)
+        app_lists = current.discovery.apps, proposed.discovery.apps
+        return discover_repository(both, origin, settings, lists, app_lists)
 
     def describe(repository: DiscoveredRepository) -> RevisionInventories:
         return add_discovered(RevisionInventories(current, current), both, repository)

@@ -25,6 +25,7 @@ from foretell.system.reads import Changes, FrozenCheckout, Reads
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
+GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 T = TypeVar("T")
 Extractor = Callable[[bytes], frozenset[str]]
 _MAX_FILE_BYTES = 64 * 1024**2

@@ -87,6 +87,18 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
     return causes
 
 
+@dataclass(frozen=True, slots=True)
+class InventoryAnswers:
+    """The YAML that would end a report's doubts and questions, for the inventory at `path`.
+
+    Unless it `is_needed`, it only ends remarks.
+    """
+
+    path: str
+    text: str
+    is_needed: bool = True
+
+
 @dataclass(frozen=True)
 class CommitReport:
     """Everything that a commit changes, as every output shows it.
@@ -108,6 +120,7 @@ class CommitReport:
     """The address on the forge to which a path is appended to see that file of the head."""
     risk: Risk | None = None
     """None unless the changed files are known."""
+    answers: InventoryAnswers | None = None
     is_whole: bool = field(default=True, compare=False)
     """False if the plan leaves out some deployments."""
     change_digest: str = field(default="", compare=False, repr=False)

@@ -230,6 +230,11 @@ class DispatchContext:
         return bool(self.assumption and self.assumption.kind is AssumptionKind.THIS_REVISION)
 
     @property
+    def lacks_values(self) -> bool:
+        """Whether the target is a chart of which only the default values are known."""
+        return bool(self.assumption and self.assumption.kind is AssumptionKind.DEFAULT_VALUES)
+
+    @property
     def base(self) -> Source | None:
         """Return the base, if the plan compares two revisions."""
         return self.revisions[0] if self.revisions else None

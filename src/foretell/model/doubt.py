@@ -4,9 +4,10 @@ Agents collect doubts, and `is_unknown` alone decides which of them make a resul
 reads a doubt's reason. Its detail is only shown.
 """
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from foretell.reasons import Reason
@@ -18,6 +19,7 @@ ASSUMPTIONS = frozenset(
 """With one of these, a change is shown, but needs review."""
 REMARKS = frozenset(
     {
+        Reason.DEFAULT_VALUES,
         Reason.ASKS_CLUSTER,
         Reason.NOT_EVALUATED,
         Reason.NOT_CHECKED,
@@ -45,6 +47,8 @@ class Doubt:
     detail: str
     subject: str = ""
     is_standing: bool = False
+    answer: str = field(default="", compare=False)
+    """The settings that would end it, from `make_answer`, or "" if none can."""
 
     @property
     def is_assumption(self) -> bool:
@@ -64,16 +68,27 @@ class AssumptionKind(StrEnum):
     """Discovery has found the target, but no Flux or Argo CD object that deploys it."""
     THIS_REVISION = "this-revision"
     """Its Flux and Argo CD objects read the planned revision in place of their real source."""
+    DEFAULT_VALUES = "default-values"
+    """Discovery has found a chart, but no values for it."""
     UNRENDERED_FILE = "unrendered-file"
     """The target exists only to show a changed file that no other target has rendered."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """What is assumed about a target before it's planned. `detail` becomes that of a doubt."""
+    """What is assumed about a target before it's planned. The texts become those of a doubt."""
 
     kind: AssumptionKind
     detail: str
+    answer: str = ""
+
+
+def make_answer(**settings: object) -> str:
+    """Return settings as JSON: keys of `discovery`, or of the config of the doubt's target.
+
+    `gate/answers.py` puts each in its place in the inventory.
+    """
+    return json.dumps(settings)
 
 
 def is_unknown(doubts: Iterable[Doubt]) -> bool:
@@ -84,6 +99,8 @@ def is_unknown(doubts: Iterable[Doubt]) -> bool:
 def doubt_no_changes(doubts: Iterable[Doubt]) -> list[Doubt]:
     """Return what keeps equal objects from proving "No changes", such as a placeholder."""
     for doubt in doubts:
+        if doubt.reason is Reason.ASSUMED_SOURCE:
+            continue  # if the source is another repository, this change doesn't reach it at all
         if doubt.is_assumption or doubt.reason is Reason.NOT_EVALUATED:
             detail = f"no object changes, but {doubt.detail}"
             return [Doubt(Reason.UNSEEN_CHANGE, detail, doubt.subject)]
@@ -103,7 +120,9 @@ def describe_doubts(doubts: Iterable[Doubt]) -> Iterator[str]:
 
 
 def _describe(doubt: Doubt, names: str) -> str:
-    if not doubt.hides_objects or doubt.reason is Reason.RESUMED:
+    if doubt.reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
+        return doubt.detail
+    if not doubt.hides_objects:
         return f"{names}: {doubt.detail}" if names and doubt.is_assumption else doubt.detail
     if doubt.reason is Reason.NEW_ERROR:
         return f"cannot render {names}: {doubt.detail}" if names else doubt.detail

@@ -13,6 +13,7 @@ from typing import Any, NewType
 from foretell.model.context import DispatchContext
 from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Finding
+from foretell.model.names import TargetNames
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.reasons import Reason
@@ -425,6 +426,8 @@ class Evidence:
     compared: ComparedRevisions = NOT_COMPARED
     """The commits that were rendered. The engine adds the baseline, unless the agent has."""
     phases: tuple[Phase, ...] = ()
+    names: TargetNames | None = None
+    """The engine adds these for a discovered target, and gives its parts the same."""
     apply_command: str = ""
     """The command that applies the target without a pull request, or "" if there is none."""
 

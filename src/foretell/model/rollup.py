@@ -11,6 +11,7 @@ from foretell.errors import MachineFailure
 from foretell.model.context import AgentRef
 from foretell.model.doubt import Doubt, describe_doubts
 from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.names import TargetNames
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
     EnvironmentId,
@@ -220,6 +221,11 @@ class TargetRollup:
     def doubts(self) -> tuple[Doubt, ...]:
         """Return the doubts of all agents."""
         return tuple(doubt for agent in self.agents for doubt in agent.invocation.evidence.doubts)
+
+    @property
+    def names(self) -> TargetNames | None:
+        """Return what discovery calls it, or for a part, the target that has planned it."""
+        return next((item.evidence.names for item in self.target.invocations), None)
 
     @property
     def has_crashed(self) -> bool:

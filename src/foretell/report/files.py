@@ -39,7 +39,8 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
             Severity.FAILS,
             "Not covered, and blocked",
             ". No target reads these changed files, so mandatory rules can't see their effect. Add "
-            "a target for them, or list them in the policy's undeployedPaths on the target branch:",
+            "a target for them, or say on the target branch that they aren't deployed, in "
+            "`discovery.apps` or the policy's `undeployedPaths`:",
             items=tuple(files[True]),
         ),
         FindingLine(

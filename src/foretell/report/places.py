@@ -9,6 +9,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
+from foretell.model.names import is_collection
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and, shorten
@@ -20,14 +21,7 @@ _MAX_NAME_LENGTH = 40
 _PLAIN_WORD = re.compile(r"[A-Za-z0-9](?:[\w./+-]{0,38}[A-Za-z0-9])?", re.ASCII)
 _OWN_WORDS = frozenset({"no", "nothing", "none", "zero", "0", "all", "it", "the", "routine"})
 """As a name, one of these would read like Foretell's verdict: "No changes on prod"."""
-_COLLECTION = re.compile(
-    r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
-    r"|bases?|overlays?|components?|templates?|resources|manifests|charts|patches|deploy"
-    r"|deployments?|k8s|kubernetes|kustomize|helm|namespaces|flux|flux-system|flux-cluster|root"
-    r"|envs?|environments|common|shared|default|controllers|releases|src|crds|assumed"
-    r"|dev|development|test|staging|stage|stg|uat|prod|production)|\.?"
-)
-"""Matches the names of folders and Kustomizations that don't say which application they have."""
+_WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")
 _APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
 _RELEASE_KINDS = ("HelmRelease", "Release", "Application")
 
@@ -59,6 +53,7 @@ class Places:
 
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
         self._deployment = deployment
+        self._workloads: dict[str, defaultdict[str, list[str]]] = {}
         self._by_id = {rollup.target.id: rollup for rollup in targets}
         clusters = {rollup.target.id: self._find_cluster(rollup) for rollup in targets}
         environments_by_cluster = defaultdict[str, set[str]](set)
@@ -86,10 +81,13 @@ class Places:
         if target.parent_id in self._by_id:
             return self._find_cluster(self._by_id[target.parent_id])
         deployment, environment = self._get_deployment(rollup), target.environment_name
+        if rollup.names:
+            # A table needs some word for a target without a place.
+            return rollup.names.place or (
+                rollup.names.application if environment == ASSUMED else environment
+            )
         if _is_part(rollup):
             return target.resource_name.rpartition("/")[0] or environment
-        if deployment == ASSUMED and environment != ASSUMED:
-            return environment
         if target.resource_name in (deployment, target.deployment):  # as discovery names them
             return deployment if environment == "default" else environment
         return target.resource_name
@@ -146,8 +144,10 @@ class Places:
         preposition: str = "on",
     ) -> str:
         """Return ` on prod-eu` to append to a clause, or "" if there is no place to tell apart."""
-        targets = [rollup for rollup in targets if not self._is_nowhere(rollup)]
-        if self.count == 1 or not targets:
+        all_names = [rollup.names for rollup in targets]
+        if all(names and not names.place for names in all_names):
+            return ""
+        if self.count == 1 and not any(names and names.is_declared for names in all_names):
             return ""
         return f" {preposition} {self.describe(targets, limit)}"
 
@@ -178,12 +178,6 @@ class Places:
             return self.describe(targets, counts=True)
         return self.locate_applications(targets).removeprefix(" in ")
 
-    def _is_nowhere(self, rollup: TargetRollup) -> bool:
-        """Return whether only the application's own folder stands for the place."""
-        place = self._names[rollup.target.id]
-        is_assumed = rollup.target.environment_name == ASSUMED
-        return is_assumed and posixpath.basename(place) == self._name_target(rollup)
-
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
         """Return what to call the places of these targets."""
         if all(self._names[x.target.id] == x.target.environment_name for x in targets):
@@ -198,27 +192,44 @@ class Places:
         name = self._name_target(rollup)
         if change is None or not change.is_object or is_stack(rollup):
             return name
+        if rollup.names and rollup.names.is_declared and not _is_part(rollup):
+            return name
         own_name = self._name_by_change(rollup, change, name)
         return name if own_name == name.lower() else own_name
 
     def _name_by_change(self, rollup: TargetRollup, change: ResourceChange, name: str) -> str:
         """Return the application of a changed object. `name` is that of its target."""
-        if change.kind in _APPLICATION_KINDS and not _COLLECTION.fullmatch(change.name):
+        if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
-        if _is_part(rollup) and not _COLLECTION.fullmatch(name):
+        # A part that is named after its namespace often has several releases.
+        if _is_part(rollup) and not is_collection(name) and name != change.namespace:
             return name
         owner_kind, _, owner_name = change.owner.partition("/")
         if change.kind in _RELEASE_KINDS:
             return change.name
         if owner_kind in _RELEASE_KINDS:
             return owner_name.rpartition("/")[2]
+        if _is_part(rollup) and not is_collection(name):
+            return name
         is_chart = any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
-        if is_chart or (name in change.file.split("/") and not _COLLECTION.fullmatch(name)):
+        if is_chart or (name in change.file.split("/") and not is_collection(name)):
             return name
         folder = self._find_own_folder(rollup, change)
-        if not folder and _COLLECTION.fullmatch(name):
-            folder = change.name if change.kind == "Namespace" else change.namespace
-        return name if _COLLECTION.fullmatch(folder) else folder
+        if not folder and is_collection(name):
+            namespace = change.name if change.kind == "Namespace" else change.namespace
+            folder = self._find_workload(rollup, change) or namespace
+        return name if is_collection(folder) else folder
+
+    def _find_workload(self, rollup: TargetRollup, change: ResourceChange) -> str:
+        """Return the only workload that changes in an object's namespace, or ""."""
+        if rollup.target.id not in self._workloads:
+            by_namespace = self._workloads[rollup.target.id] = defaultdict(list)
+            for other in rollup.resources:
+                if other.kind in _WORKLOAD_KINDS:
+                    by_namespace[other.namespace].append(other.name)
+        namespace = change.name if change.kind == "Namespace" else change.namespace
+        names = self._workloads[rollup.target.id][namespace]
+        return names[0] if len(names) == 1 else ""
 
     def name_applications(self, targets: Iterable[TargetRollup]) -> list[str]:
         """Return the applications of these targets, going by their changes if they have any."""
@@ -231,7 +242,7 @@ class Places:
     def _name_by_inputs(self, rollup: TargetRollup) -> list[str]:
         """Name the applications of a target without changed objects, such as an unknown one."""
         name = self._name_target(rollup)
-        if not _COLLECTION.fullmatch(name):
+        if not is_collection(name):
             return [name]
         folders = (self._list_telling_folders(x) for x in _list_changed_folders(rollup))
         return [names[0] for names in folders if names] or [name]
@@ -250,19 +261,13 @@ class Places:
         resource, deployment = rollup.target.resource_name, self._get_deployment(rollup)
         if _is_part(rollup):
             return resource.rpartition("/")[2]
-        if deployment == ASSUMED:
-            path = resource.partition(" (")[0]
-            # An overlay is often named after its cluster, and lies beside its changed base.
-            shared = posixpath.commonpath([path.lstrip("/"), *_list_changed_folders(rollup)])
-            names = self._list_telling_folders(shared) or self._list_telling_folders(path)
-            return names[0] if names else path
-        return deployment or resource
+        return rollup.names.application if rollup.names else deployment or resource
 
     def _list_telling_folders(self, path: str) -> list[str]:
         """Return the folders that are neither a place nor a common word, the innermost first."""
         names = []
         for name in reversed(path.split("/")):
-            if not (name in self._place_names or _COLLECTION.fullmatch(name)):
+            if not (name in self._place_names or is_collection(name)):
                 names.append(name)
         return names
 

@@ -68,6 +68,12 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_list(console, "Deleted with the application:", deleted)
     _print_list(console, "Where exactly:", outline.list_counted_places())
     _print_list(console, "About this plan:", outline.list_standing_facts())
+    if answers := report.answers:
+        console.print(
+            Text(f"\nTo answer, correct this and add it to {answers.path}:\n", style="dim")
+        )
+        for line in answers.text.split("\n"):
+            console.print(Text(escape_invisible(line)), soft_wrap=True)
     _print_approvals(console, list_approvals(outline.targets))
     style = f"bold {_STYLE_BY_STATUS.get(outline.headline.status, 'red')}"
     console.print()

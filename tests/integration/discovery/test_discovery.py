@@ -154,7 +154,9 @@ def test_whether_values_are_shared_is_a_question_until_it_is_answered(
     file, last = f"web/values-{name}.yaml", others[-1]
     files = chart("web", *(f"values-{other}.yaml" for other in (name, *others)))
     if answer is not None:
-        files["inventory.yaml"] = f"discovery: {{sharedValues: {{{file}: {answer}}}}}"
+        layers = [f"/{file}"] * answer + ["values-{{ environment.name }}.yaml"]
+        line = {"environments": [last], "valuesFiles": layers}
+        files["inventory.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
     assert [file in question.text for question in found.questions] == (
@@ -297,7 +299,7 @@ def test_a_chart_of_applications_is_planned_for_each_environment(discover: Disco
     found = discover(files, url="")
     assert list(list_targets(found.head)) == ["apps/prod/apps", "apps/staging/apps"]
     (agent,) = found.head.inventory.agents
-    assert (agent.type, agent.config["repoAliases"]) == ("manifests", [URL])
+    assert (agent.type, agent.config["assumedAliases"]) == ("manifests", [URL])
 
 
 def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discover) -> None:
@@ -350,23 +352,25 @@ def test_a_chart_of_argo_cd_and_of_a_helmfile_is_planned_for_both(discover: Disc
     assert sorted(list_paths(discover(files))) == ["apps", "helmfile.yaml"]
 
 
-@pytest.mark.parametrize(
-    ("origin", "is_alias", "question"),
-    [
-        ("git@git.example.test:me/fleet.git", True, ""),
-        ("", True, "The guess is yes"),
-        ("https://git.example.test/acme/other", False, "The guess is no"),
-    ],
-)
-def test_an_unknown_url_may_be_this_repository(
-    discover: Discover, origin: str, is_alias: bool, question: str
+@pytest.mark.parametrize("origin", ["", "https://git.example.test/acme/other"])
+@pytest.mark.parametrize("is_in_base", [True, False])
+def test_only_the_base_can_make_another_url_seem_to_be_this_repository(
+    discover: Discover, origin: str, is_in_base: bool
 ) -> None:
-    root = application("web", "charts/web", URL.replace("//", f"//me:{CANARY}@"))
-    found = discover({**CHART, "root.yaml": root}, {"charts/web/values.yaml": "a: c"}, origin)
-    assert (URL in found.head.inventory.agents[-1].config["repoAliases"]) is is_alias
-    assert ("charts/web" not in list_paths(found)) is is_alias
-    assert [question in item.text for item in found.questions] == ([True] if question else [])
+    root = {"root.yaml": application("web", "charts/web", URL.replace("//", f"//me:{CANARY}@"))}
+    found = discover({**CHART, **(root if is_in_base else {})}, root, origin)
+    assert found.head.inventory.agents[-1].config.get("assumedAliases", []) == [URL] * is_in_base
+    assert ("charts/web" not in list_paths(found)) is is_in_base
     assert CANARY.encode() not in pickle.dumps(found)
+
+
+def test_a_release_is_not_named_after_a_maintainer_or_a_recording(discover: Discover) -> None:
+    files = {
+        "chart/Chart.yaml": "maintainers:\n- name: kim\nname: web",
+        "spec/a_values.yml": "a: b",
+    }
+    (resource,) = discover(files).head.inventory.resources
+    assert resource.config["releaseName"] == "web"
 
 
 def test_terraform_is_opt_in(discover: Discover) -> None:

@@ -79,4 +79,4 @@ def test_its_files_are_discovered_planned_and_accounted_for(
     (change,) = web["targets"][0]["diff"]["resources"]
     assert (change["kind"], change["name"]) == ("ConfigMap", "web")
     coverage = {file["path"]: file["coverage"] for file in web["changedFiles"]}
-    assert coverage == {"web.flags": "planned", "old.flags": "not-covered"}
+    assert coverage == {"web.flags": "planned", "old.flags": "no-input"}

@@ -103,7 +103,7 @@ def plan(shop: Shop, database: str) -> Plan:
         (application_set("apps/web/{{name}}"), "shop", "list them under `clusters`"),
         (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "under `clusters`"),
         (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
-        (SWITCHED_OFF, "default", "add it to `discovery.include`"),
+        (SWITCHED_OFF, "default", "nothing is known to deploy it"),
     ],
     ids=["clusters", "computed path", "other cluster", "plug-in", "switched off"],
 )
@@ -123,7 +123,7 @@ def test_an_overlay_is_rendered_once_on_its_own(
     [
         ({"branch": "release"}, "when this reaches `release`"),
         ({"tag": "v1.0.0"}, "to `v1.0.0`"),
-        (None, "as if the GitRepository `own` were this repository"),
+        (None, "`GitRepository/own` is this repository"),
     ],
 )
 def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, line: str) -> None:
@@ -189,7 +189,7 @@ def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
 def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     unused = "apps/web/common/kustomization.yaml"
     _, (target,), _ = plan({unused: APP[OVERLAY]}, {unused: BUMP[OVERLAY]})
-    assert "`discovery.include`" in target["assumptions"][0]
+    assert "nothing is known to deploy it" in target["assumptions"][0]
 
 
 def test_an_owner_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:

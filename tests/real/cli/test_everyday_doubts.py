@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -194,7 +195,14 @@ async def test_a_tenant_names_this_repository(shop: Shop) -> None:
     files = {"deploy/prod/web.yaml": owner, "apps/web/web.yaml": DEPLOYMENT % "1.0"}
     shop.propose(files, {"apps/web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_changes(run), list_doubts(run)) == ("routine", ["Deployment/web"], set())
+    assert (run.risk, list_changes(run), list_doubts(run)) == (
+        "review",
+        ["Deployment/web"],
+        {("assumed-source", True)},
+    )
+    Path("inventory.yaml").write_text("discovery: {repoAliases: [GitRepository/shop]}")
+    run = await shop.plan_on_laptop()
+    assert (run.risk, list_doubts(run)) == ("routine", set())
 
 
 @pytest.mark.parametrize(

@@ -484,11 +484,13 @@ LEGITIMATE = {
     ),
     "undeployed-paths": Case(
         {"other/bad.yaml": BAD},
-        ("**Not covered**.",),
+        ("the inventory, nothing deploys it",),
         files=APP | listed(policies=policy(undeployedPaths=["other"])),
     ),
     "excluded-by-the-base": Case(
-        ATTACK, ("**Not covered**.",), files=APP | discovered(discovery={"exclude": ["app"]})
+        ATTACK,
+        ("the inventory, nothing deploys it",),
+        files=APP | discovered(discovery={"exclude": ["app"]}),
     ),
 }
 

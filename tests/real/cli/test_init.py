@@ -51,8 +51,10 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
     assert '"title":"Foretell inventory"' in Path(schema).read_text()
-    questions, heading, stacks = inventory.read_text().partition("\n  # Your Terraform stacks")
-    answered = questions.replace("\n  # ", "\n  ") + heading + stacks
+    line = "charts/web: {environments: [harbor, summit], valuesFiles: [values-base.yaml, '%s']}"
+    answered = re.sub(
+        "# charts/web: .*", line % "values-{{ environment.name }}.yaml", inventory.read_text()
+    )
     inventory.write_text(answered.replace(": false", ": true"))
     assert run(["inventory", "discover"]) == 0
     listing = capsys.readouterr().out
@@ -64,7 +66,7 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
 def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, "first")
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
-    report, _ = plan(capsys).split("<sub>")
+    report, _ = plan(capsys).split("<details>\n<summary>About this plan")
     assert run(["inventory", "discover", "--output=yaml"]) == 0
     write_files(Path(), {"inventory.yaml": capsys.readouterr().out})
     assert "+  replicas: 2" in report

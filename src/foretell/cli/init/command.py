@@ -10,7 +10,7 @@ import typer
 
 from foretell.cli.inventory.discover import print_deployments
 from foretell.cli.inventory.schema import SCHEMA_FILE, format_schema
-from foretell.cli.options import CommandExit, Output, get_command_name
+from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
@@ -18,13 +18,19 @@ from foretell.cli.repository import discover_work_tree
 from foretell.discovery.inventory import is_enabled
 from foretell.discovery.revisions import DEFAULT_FILE
 from foretell.discovery.starter import format_starter_inventory
-from foretell.discovery.targets import DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
+from foretell.inventory.load.read import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.model.commit import CommitReport
+from foretell.model.summary import format_target_name
+from foretell.reasons import Reason
 from foretell.system.git.command import run_git
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
+
+_UNCHANGED = "unchanged files, to check that they render"
 
 
 def init(
@@ -37,8 +43,9 @@ def init(
     """Write an inventory for this repository, and show the first plan.
 
     Finds Helm charts with their values files, Kustomize overlays, plain manifests, Flux and
-    Argo CD objects, and Terraform configurations. The inventory has only the guesses that you
-    should confirm, and a list of the Terraform stacks. Needs no cluster, and doesn't run Terraform.
+    Argo CD objects, and Terraform configurations. The inventory has the values files that your CI
+    passes to helm, guesses for you to confirm, and a list of the Terraform stacks. Needs no
+    cluster, and doesn't run Terraform.
 
     Examples:
 
@@ -60,10 +67,12 @@ def init(
     schema = file.with_name(SCHEMA_FILE)
     schema.unlink(missing_ok=True)  # it could be a link to any file
     schema.write_text(format_schema() + "\n", "utf-8")
+    if repository.found.from_workflows:
+        repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
     typer.echo(f"Wrote {file}, and {schema} for your editor.")
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
-    if count := len(repository.guesses):
+    if count := len(repository.found.questions):
         typer.echo(f"\n{file} has {pluralize(count, 'question')} for you.")
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(
@@ -84,10 +93,25 @@ def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]
         typer.echo("\nThe repository has no commit to compare with yet.")
         return 0
     typer.echo(f"\nPlanning {escape_invisible(description)}\n")
+    options = LocalPlanOptions(file, base, WORKTREE, plans_all=description == _UNCHANGED)
     with show_progress() as progress:
-        report = asyncio.run(plan_locally(LocalPlanOptions(file, base, WORKTREE), progress))
+        report = asyncio.run(plan_locally(options, progress))
+    if options.plans_all and (errors := _list_render_errors(report)):
+        for error in errors:
+            typer.echo(escape_invisible(error))
+        return EXIT_ERROR
     write_report(report, Output.TABLE)
     return report.choose_exit_code()
+
+
+def _list_render_errors(report: CommitReport) -> list[str]:
+    """Return the errors that a plan excuses, because both of its sides have them."""
+    errors = []
+    for rollup in report.targets:
+        for doubt in rollup.doubts:
+            if doubt.reason is Reason.OLD_ERROR:
+                errors.append(f"{format_target_name(rollup)} can't be rendered: {doubt.detail}")
+    return errors
 
 
 async def _choose_base(root: Path, targets: Sequence[DiscoveredTarget]) -> tuple[str, str]:
@@ -116,4 +140,4 @@ async def _choose_base(root: Path, targets: Sequence[DiscoveredTarget]) -> tuple
     base = "HEAD" if await git("rev-parse", "HEAD") else ""
     if uncommitted_files:
         return base, "your uncommitted changes"
-    return base, "unchanged files, to check that they render"
+    return base, _UNCHANGED

@@ -11,6 +11,7 @@ import typer
 from foretell.cli.client import open_client
 from foretell.cli.inventory import discover, import_argocd, schema
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
+from foretell.cli.repository import discover_work_tree
 from foretell.errors import InvalidRequest, NotFound, Problem
 from foretell.inventory.load import (
     DeploymentTargets,
@@ -18,9 +19,11 @@ from foretell.inventory.load import (
     find_inventory_files,
     load_inventory,
 )
+from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.ignore_rules import check_jq
 from foretell.model.inventory import Inventory
 from foretell.system.settings import read_settings
+from foretell.system.tree import find_work_tree
 from foretell.text.wording import pluralize
 from foretell.text.yaml import dump, load_documents
 
@@ -44,6 +47,7 @@ def validate(files: Files = DEFAULT_FILES) -> None:
     Example:  foretell inventory validate inventory.yaml
     """
     loaded = _load_and_check(files, allows_discovery=True)
+    _check_lists(loaded.discovery, files[0])
     inventory = loaded.inventory
     counts = (
         pluralize(len(inventory.deployments), "deployment"),
@@ -61,6 +65,21 @@ def validate(files: Files = DEFAULT_FILES) -> None:
         typer.echo(f"{slug}: {_describe_targets(loaded.targets[slug])}")
     if len(loaded.targets) > _MAX_LISTED:
         typer.echo(f"and {len(loaded.targets) - _MAX_LISTED} more deployments")
+
+
+def _check_lists(settings: DiscoveryModel, file: Path) -> None:
+    """Raise InvalidRequest for a bad template in `apps` or `stacks`, or a path that's missing."""
+    if not (settings.apps or settings.stacks):
+        return
+    try:
+        root = find_work_tree(file.resolve())
+    except InvalidRequest:
+        typer.echo(
+            f"warning: {file} isn't in a git repository, so its paths aren't checked", err=True
+        )
+        return
+    if problems := asyncio.run(discover_work_tree(root, settings)).list_missing_paths():
+        raise InvalidRequest("\n".join(f"{file}: {problem}" for problem in problems))
 
 
 def _describe_targets(selection: DeploymentTargets) -> str:

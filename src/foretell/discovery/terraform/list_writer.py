@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from foretell.discovery.answers import format_flow
 from foretell.discovery.names import read_stack_names, read_unit_names
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT, make_template_variables
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.text.nested import map_strings
-from foretell.text.yaml import dump
 
 _NO_OPTIONS: Mapping[str, Any] = {
     "workspace": None,
@@ -24,7 +24,6 @@ _NO_OPTIONS: Mapping[str, Any] = {
     "backendFiles": [],
     "backendConfig": {},
 }
-_PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
 _TEMPLATE_FIELDS = ("folder.path", "environment.name", "resource.name", "folder.name")
 
 
@@ -33,7 +32,7 @@ def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> l
     all_stacks = [stack for stacks in stacks_by_folder.values() for stack in stacks]
     shared = _choose_options(all_stacks, _NO_OPTIONS)
     changed = _list_differences(_NO_OPTIONS, shared)
-    lines = [f"{key}: {_format_flow(value)}" for key, value in changed.items()]
+    lines = [f"{key}: {format_flow(value)}" for key, value in changed.items()]
     lines.append("folders:")
     for folder, stacks in sorted(stacks_by_folder.items()):
         line = format_folder_line(folder, stacks, shared)
@@ -49,14 +48,18 @@ def format_folder_line(
     folder: str, stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
 ) -> str:
     """Return a folder's line, such as `db: [dev, prod]`. `shared` are the list's own options."""
+    return f"{format_flow(folder or '.')}: {format_flow(describe_folder(stacks, shared))}"
+
+
+def describe_folder(stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS) -> Any:
+    """Return the value of a folder's line."""
     options = _choose_options(stacks, shared)
     environments: list[Any] = []
     for stack in stacks:
         own = _list_differences(options, _choose_options([stack], options))
         environments.append({"name": _label(stack), **own} if own else _label(stack))
     changed = _list_differences(shared, options)
-    entry = {"environments": environments, **changed} if changed else environments
-    return f"{_format_flow(folder or '.')}: {_format_flow(entry)}"
+    return {"environments": environments, **changed} if changed else environments
 
 
 def _label(stack: FoundStack) -> str:
@@ -84,9 +87,9 @@ def _list_spellings(stack: FoundStack, key: str) -> list[Any]:
     variant = stack.variant
     value = {
         "workspace": variant.workspace,
-        "varFiles": [_format_path(stack.folder, path) for path in variant.var_files],
+        "varFiles": [format_listed_path(stack.folder, path) for path in variant.var_files],
         "vars": dict(variant.values),
-        "backendFiles": [_format_path(stack.folder, path) for path in variant.backend_files],
+        "backendFiles": [format_listed_path(stack.folder, path) for path in variant.backend_files],
         "backendConfig": dict(variant.backend_values),
     }[key]
     variables = make_template_variables(stack.folder, stack.names)
@@ -110,7 +113,8 @@ def _insert_fields(value: Any, fields_by_text: Mapping[str, str]) -> Any:
     return map_strings(value, lambda text: word.sub(format_field, text))
 
 
-def _format_path(folder: str, path: str) -> str:
+def format_listed_path(folder: str, path: str) -> str:
+    """Return a file as a list names it: from its folder, or else from the top."""
     is_inside = not folder or path.startswith(f"{folder}/")
     return path.removeprefix(f"{folder}/") if is_inside else f"/{path}"
 
@@ -125,14 +129,3 @@ def _list_differences(inherited: Mapping[str, Any], options: Mapping[str, Any]) 
         elif old != new:
             differences[key] = new
     return differences
-
-
-def _format_flow(value: Any) -> str:
-    """Return YAML on one line."""
-    if isinstance(value, dict):
-        items = (f"{_format_flow(key)}: {_format_flow(item)}" for key, item in value.items())
-        return f"{{{', '.join(items)}}}"
-    if isinstance(value, list):
-        return f"[{', '.join(map(_format_flow, value))}]"
-    is_plain = isinstance(value, str) and _PLAIN_TEXT.fullmatch(value)
-    return str(value) if is_plain and dump(value).strip() == value else json.dumps(value)

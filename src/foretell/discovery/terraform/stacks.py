@@ -8,6 +8,7 @@ import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
+from typing import Any
 
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import PathNames, is_stage
@@ -15,7 +16,7 @@ from foretell.discovery.questions import Question
 from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, read_projects
 from foretell.discovery.terraform.folders import StackFolders
 from foretell.discovery.terraform.guesses import VariantGuesser
-from foretell.discovery.terraform.list_writer import format_folder_line
+from foretell.discovery.terraform.list_writer import describe_folder, format_folder_line
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
@@ -64,6 +65,14 @@ class RepositoryStackFinder:
     def _guesser(self) -> VariantGuesser:
         modules = {folder for folder in self._candidates if not self.folders.is_unit(folder)}
         return VariantGuesser(self.folders, modules, self._settings.exclude)
+
+    @cached_property
+    def lines(self) -> dict[str, Any]:
+        """The value of each folder's line in a list of stacks."""
+        return {
+            folder or ".": describe_folder(found[max(found)])
+            for folder, found in self.stacks.items()
+        }
 
     def _list_planned_folders(self) -> list[str]:
         if self._lists:
@@ -146,38 +155,41 @@ class RepositoryStackFinder:
                 continue
             paths = tuple(sorted(self.folders.list_inputs(folder)))
             if self._lists:
-                yield Question(self._ask_about_unlisted(folder), paths, {})
+                yield self._ask_about_unlisted(folder, paths)
             else:
                 text = (
                     f"Do you deploy the Terraform code in {folder}? The guess is no, because of "
                     "the folder's name. To plan it, add it to `discovery.include` in the "
                     "inventory. Otherwise, add it to `discovery.exclude`."
                 )
-                yield Question(text, paths, {})
+                yield Question(text, paths, {"include": [folder]})
 
-    def _ask_about_unlisted(self, folder: str) -> str:
+    def _ask_about_unlisted(self, folder: str, paths: tuple[str, ...]) -> Question:
         guesses = self._read_or_guess(folder, self.folders.list_revisions(folder)[-1])
         # The list's own templates are more likely to be right than guessed files.
         names_only = [replace(stack, variant=StackVariant()) for stack in guesses]
-        return (
+        text = (
             f"Do you deploy {folder or 'the top folder'}? It isn't planned, because the list of "
             "stacks lacks it. To plan it, add a line with its environments to "
             f"`discovery.stacks.folders`, such as `{format_folder_line(folder, names_only)}`. "
             f"Otherwise, add `{format_folder_line(folder, [])}`."
         )
+        return Question(
+            text, paths, {"stacks": {"folders": {folder or ".": describe_folder(names_only)}}}
+        )
 
-    def list_warnings(self) -> Iterator[str]:
-        """Yield a warning for each folder and file of the newest list that doesn't exist."""
+    def list_missing_paths(self) -> Iterator[str]:
+        """Yield a sentence for each folder and file of the newest list that doesn't exist."""
         if not self._lists:
             return
         for pattern in self._lists[-1].unused_patterns:
-            yield f"warning: discovery.stacks.folders: {pattern} has no Terraform code"
+            yield f"discovery.stacks.folders: {pattern} has no Terraform code"
         for revisions in self.stacks.values():
             for stack in revisions.get(len(self._lists) - 1, ()):
                 for path in stack.variant.files:
                     if path not in self._files.revisions[-1].files:
                         yield (
-                            f"warning: discovery.stacks: {path} doesn't exist. A path starts in "
+                            f"discovery.stacks: {path} doesn't exist. A path starts in "
                             "the stack's folder, or with a leading / at the top of the repository"
                         )
 

@@ -83,7 +83,7 @@ _TOOL_FILES = tuple(
 
 _TEST_OR_EDITOR_FILE = re.compile(
     r"""(?:.*/)?(?: \.(?:devcontainer|vscode|idea|renovate) | node_modules
-                  | testdata | fixtures )/.*
+                  | testdata | fixtures | \w*cassettes )/.*
       | (?:tests|docs?/(?:.*/)?(?:examples?|samples?))/.*""",
     re.VERBOSE,
 )

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 from foretell.errors import AgentRejected
-from foretell.model.commit import ChangedFile
+from foretell.model.commit import ChangedFile, InventoryAnswers
 from foretell.model.context import (
     AgentRef,
     Deployed,
@@ -207,6 +207,7 @@ class RepositoryRecord:
     questions: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
+    answers: InventoryAnswers | None = None
 
 
 @dataclass(frozen=True, slots=True)

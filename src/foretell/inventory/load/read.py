@@ -253,6 +253,11 @@ def _advise(error: FieldError) -> str:
             "unknown key; list the workspaces under `discovery.stacks`, as in "
             '`{workspace: "{{ environment.name }}", folders: {db: [staging, prod]}}`'
         )
+    if error.path == ("discovery", "sharedValues"):
+        return (
+            "unknown key; list the chart's values files under `discovery.apps`, as in "
+            "`{paths: {charts/web: [{name: prod, valuesFiles: [base.yaml, prod.yaml]}]}}`"
+        )
     match list(find_places(InventoryModel, key)):
         case [""]:
             return "unknown key here; it belongs at the top of the file"

@@ -256,7 +256,7 @@ class PolicyModel(StrictModel):
     selector: str = ""
     """A CEL expression for the targets that the policy applies to. Empty selects all."""
     overrides: OverridesModel | None = None
-    """Who can override a denial on a server."""
+    """Who can override a denial."""
     on_incomplete: Literal["block", "warn"] = "block"
     """What happens if a mandatory rule can't see all of a change."""
     undeployed_paths: list[Name] = []
@@ -313,18 +313,17 @@ StackEnvironment = Annotated[
 ]
 
 
+def _reject_duplicates(environments: list[Any]) -> list[Any]:
+    if len({item.name for item in environments}) < len(environments):
+        raise ValueError("an environment is listed twice")
+    return environments
+
+
 class StackFolderModel(StackOptionsModel):
     """A root module or a unit. If it has no options of its own, write only its environments."""
 
-    environments: list[StackEnvironment]
+    environments: Annotated[list[StackEnvironment], AfterValidator(_reject_duplicates)]
     """The folder has one stack for each of these."""
-
-    @field_validator("environments")
-    @classmethod
-    def _reject_duplicates(cls, items: list[StackEnvironmentModel]) -> list[StackEnvironmentModel]:
-        if len({item.name for item in items}) < len(items):
-            raise ValueError("an environment is listed twice")
-        return items
 
 
 def _expand_folder(value: Any) -> Any:
@@ -350,13 +349,63 @@ class StackListModel(StackOptionsModel):
     """By folder or glob: a list of environments, or a map with `environments` and these options."""
 
 
+class AppOptionsModel(StrictModel):
+    """How a path is rendered. Values can be templates. Lists replace, and maps are merged."""
+
+    namespace: str = "default"
+    """The namespace of a release, and of the objects that don't set one."""
+    release_name: str = ""
+    """The name of a chart's release. Default: `name`, or else that of the chart."""
+    values_files: list[str] = []
+    """Values files, relative to the chart. A leading `/` is the top of the repository."""
+    values: JsonMap = {}
+    """Values that your pipeline passes with `--set`, and that aren't secrets."""
+
+
+class AppEnvironmentModel(AppOptionsModel):
+    """An environment of a path. If it has no options of its own, write only its name."""
+
+    name: Name
+    """The environment's name. For several clusters in one, add the cluster: `prod/eu`."""
+
+
+AppEnvironment = Annotated[
+    AppEnvironmentModel,
+    BeforeValidator(_expand_environment, json_schema_input_type=str | AppEnvironmentModel),
+]
+
+
+class AppPathModel(AppOptionsModel):
+    """A chart, an overlay, a helmfile or plain manifests. Without options, write only a list."""
+
+    name: Name | None = None
+    """The application's name in reports. Default: a name from the path."""
+    environments: Annotated[list[AppEnvironment], AfterValidator(_reject_duplicates)]
+    """Where it's deployed. With `[]`, nothing at or below the path is deployed on its own."""
+
+
+AppPath = Annotated[
+    AppPathModel,
+    BeforeValidator(_expand_folder, json_schema_input_type=list[AppEnvironment] | AppPathModel),
+]
+
+
+class AppListModel(AppOptionsModel):
+    """What some paths of the repository are, and the options that all of them share."""
+
+    paths: dict[Name, AppPath] | None
+    """By path or glob: a list of environments, or a map with `environments` and these options."""
+
+
 class DiscoveryModel(StrictModel):
     """What discovery can't know. The keys of `overrides` are globs for slugs of deployments."""
 
+    apps: AppListModel | None = None
+    """Says whether, where and with which values a path is deployed. The rest stays discovered."""
     branch: Name | None = None
     """The branch that you merge into. Default: `origin/HEAD`, `main` or `master`."""
     repo_aliases: list[Name] = []
-    """Other URLs of this repository, besides that of `origin`."""
+    """Other URLs of this repository, or `GitRepository/NAME` for a source that isn't in git."""
     allowed_sources: list[Name] = []
     """The remote charts, bases and files that a plan may fetch."""
     clusters: list[dict[str, Any]] = []
@@ -367,8 +416,6 @@ class DiscoveryModel(StrictModel):
     """Globs for charts and folders to plan, although discovery leaves them out."""
     exclude: list[Name] = []
     """Globs for folders and values files that aren't targets."""
-    shared_values: dict[Name, bool] = {}
-    """By glob: whether other environments load a values file before their own."""
     environments: list[Name] = []
     """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""
     stacks: StackListModel | None = None

@@ -7,7 +7,7 @@ from typing import Any
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
-from foretell.kubernetes.argocd.clusters import has_cluster_generator
+from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
 from foretell.kubernetes.argocd.steps import StepContext, map_together
@@ -15,6 +15,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.specs import ApplicationSet, RenderGap
 from foretell.model.context import merge_config
+from foretell.model.doubt import make_answer
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
 
@@ -87,6 +88,11 @@ def _list_cluster_gaps(source: ApplicationSet) -> Iterator[RenderGap]:
         yield RenderGap(
             f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}",
             Reason.UNKNOWN_CLUSTERS,
+            answer=make_answer(
+                clusters=[
+                    {"name": LOCAL_CLUSTER.name, "server": LOCAL_CLUSTER.server, "labels": {}}
+                ]
+            ),
         )
     for cluster in source.clusters or ():
         if not cluster.server:

@@ -10,11 +10,14 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.effects import OwnerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
-from foretell.model.doubt import Doubt
+from foretell.model.doubt import Doubt, make_answer
 from foretell.model.result import Action, ResourceChange
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 
+APIS_ANSWER = make_answer(apiVersions=["v1"])
+KUBE_VERSION_ANSWER = make_answer(kubeVersion="1.34")
+"""These are examples. The comment above each says how to get the cluster's own value."""
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 
 
@@ -36,8 +39,13 @@ def assess_chart_updates(
     current: Sequence[ReleaseObjects],
     proposed: Sequence[ReleaseObjects],
     changes: Sequence[ResourceChange],
+    *,
+    lacks_values: bool = False,
 ) -> ChartUpdates:
-    """Compare the charts and values of each release that both sides have with its `changes`."""
+    """Compare the charts and values of each release that both sides have with its `changes`.
+
+    If the target `lacks_values`, only the defaults of its own chart are known.
+    """
     old_releases = {release.owner: release for release in current}
     updates = []
     for release in proposed:
@@ -54,6 +62,14 @@ def assess_chart_updates(
         for old, new in zip(before, release.charts, strict=False):
             if release.has_other_changes:  # the diff lacks the objects that other rows show
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
+            elif (
+                lacks_values and not (diff or release.owner) and old.code_digest != new.code_digest
+            ):
+                detail = (
+                    f"the templates of the chart {new.name} change, and no object does. But the "
+                    "plan knows only its default values, and yours may turn those templates on"
+                )
+                updates.append(ChartUpdates(False, (Doubt(Reason.UNSEEN_CHANGE, detail),)))
             else:
                 updates.append(_assess_chart(old, new, diff, release.owner))
     return ChartUpdates(
@@ -66,8 +82,7 @@ def assess_chart_updates(
 def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:
     """`diff` has the changes of all objects of the chart's release."""
     if not diff:
-        if detail := _find_doubt(old, new):
-            doubt = Doubt(Reason.UNSEEN_CHANGE, detail, owner)
+        if doubt := _find_doubt(old, new, owner):
             return ChartUpdates(is_fully_shown=False, doubts=(doubt,))
         if _changes_values(old, new):
             return ChartUpdates(is_fully_shown=False, has_unused_values=True)
@@ -83,25 +98,29 @@ def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
     return (old.values, old.defaults) != (new.values, new.defaults)
 
 
-def _find_doubt(old: ChartVersion, new: ChartVersion) -> str:
-    """Return why a change of the chart or its values may do more than change no object, or ""."""
+def _find_doubt(old: ChartVersion, new: ChartVersion, owner: str) -> Doubt | None:
+    """Return why a change of the chart or its values may do more than change no object."""
     if _changes_values(old, new):
         subject = f"the values of the chart {new.name} change"
     elif old.templates_digest != new.templates_digest:
         subject = f"the templates of the chart {new.name} change"
     else:
-        return ""
+        return None
+    answer = ""
     if "lookup" in new.cluster_reads:
         reason = "it calls `lookup`, which returns nothing in a plan"
     elif "APIs" in new.cluster_reads:
         reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
+        answer = APIS_ANSWER
     elif new.cluster_reads:
         reason = "it asks for the version of Kubernetes. To tell it, set `kubeVersion`"
+        answer = KUBE_VERSION_ANSWER
     elif new.is_random and _changes_values(old, new):
         reason = "a value may go into one of its random fields"
     else:
-        return ""
-    return f"{subject}, and no object does. But {reason}"
+        return None
+    detail = f"{subject}, and no object does. But {reason}"
+    return Doubt(Reason.UNSEEN_CHANGE, detail, owner, answer=answer)
 
 
 def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:

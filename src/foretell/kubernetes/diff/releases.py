@@ -139,7 +139,7 @@ class ChartVersion:
     cluster, which a plan can't answer. `value_paths` also has those of a chart in git, and
     `unread_values` are among them. `repeated_keys` has pairs of a values file and a path.
 
-    `templates_digest` and `cluster_queries` are as in `ChartFingerprint`, and `value_queries` are
+    The last two digests and `cluster_queries` are as in `ChartFingerprint`, and `value_queries` are
     such queries in the release's own `values`. `defaults` are the values of the chart and of its
     dependencies. `is_random` means that two renders of the same input differ.
     """
@@ -150,6 +150,7 @@ class ChartVersion:
     known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     templates_digest: str = field(default="", compare=False)
+    code_digest: str = field(default="", compare=False)
     cluster_reads: tuple[str, ...] = field(default=(), compare=False)
     value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)

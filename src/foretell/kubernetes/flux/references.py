@@ -40,6 +40,11 @@ class FluxReference:
     namespace: str
     name: str
 
+    @property
+    def alias(self) -> str:
+        """How `repoAliases` names it."""
+        return f"{self.kind}/{self.name}"
+
     @classmethod
     def to(cls, item: RenderedObject) -> Self:
         """Return the reference to an object. An ExternalSecret stands for its Secret."""

@@ -2,7 +2,7 @@
 
 import re
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
@@ -12,7 +12,8 @@ from foretell.kubernetes.helm.chart import check_value_count
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.set_values import escape_value, set_values
-from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
+from foretell.kubernetes.sources.specs import Placeholder, RenderGap, find_placeholders
+from foretell.model.digest import digest
 from foretell.reasons import Reason
 
 
@@ -23,6 +24,7 @@ class ReleaseValues:
     values: dict[str, Any] = field(default_factory=dict, repr=False)
     placeholders: list[Placeholder] = field(default_factory=list)
     absent: list[ObjectData] = field(default_factory=list)
+    gaps: list[RenderGap] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @classmethod
@@ -56,9 +58,12 @@ class ReleaseValues:
             self._assign(reference, data, text)
         elif text is None or text.startswith(ENCRYPTED):
             reason = "Foretell can't read it" if data.is_in_git else "no planned file defines it"
-            raise NotRenderable(
-                f"it takes values from {data.source}, and {reason}", Reason.HIDDEN_VALUE
-            )
+            message = f"it takes values from {data.source}, and {reason}"
+            if reference.get_str("kind") != "Secret":  # it may have all of the configuration
+                raise NotRenderable(message, Reason.HIDDEN_VALUE)
+            gap = RenderGap(message, Reason.HIDDEN_VALUE, lacks_objects=False, has_placeholder=True)
+            self.gaps.append(replace(gap, fingerprint=digest("values", key, text, data.version)))
+            self.placeholders.append(Placeholder("", data.source, is_defined=True))
         else:
             self.placeholders += find_placeholders(data.placeholders, text)
             values = dict(Fields.parse(text, f"{key} of {data.source}").value)

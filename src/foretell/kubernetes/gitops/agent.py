@@ -138,6 +138,7 @@ class SourceAgent(KubernetesAgent[C]):
             compares_revisions=bool(context.revisions),
             has_mandatory_rules=context.has_mandatory_rules,
             knows_clusters=last_context.clusters is not None,
+            assumed_aliases=last_context.config.assumed_aliases,
         )
         doubts = [*_find_source_doubts(change, sides), *last_side.notes]
 

@@ -292,7 +292,7 @@ class RowComparer:
         reasons = {
             doubt.reason
             for doubt in row.doubts
-            if is_unknown([doubt]) or doubt.reason is Reason.PLACEHOLDER
+            if is_unknown([doubt]) or doubt.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
         }
         if not reasons:
             return True
@@ -322,7 +322,9 @@ class RowComparer:
         result = diff.results[0]
         self._clusters.add(cluster, row, result, before, after)
         old, new = _list_own_releases(row, before), _list_own_releases(row, after)
-        updates = assess_chart_updates(old, new, result.resources)
+        updates = assess_chart_updates(
+            old, new, result.resources, lacks_values=target.context.lacks_values
+        )
         if target.links_files and after:
             result = _attach_source_files(result, row.sides[-1].objects, cluster)
         notes = diff.notes
@@ -433,7 +435,11 @@ class RowComparer:
             # The report's row already names the application. Without that name in the doubts, the
             # report can merge those of several applications.
             subject = "" if row.name and _is_about_row(doubt, row) else mask(doubt.subject)
-            doubts.append(replace(doubt, detail=mask(doubt.detail), subject=subject))
+            doubts.append(
+                replace(
+                    doubt, detail=mask(doubt.detail), subject=subject, answer=mask(doubt.answer)
+                )
+            )
         return replace(
             diff,
             doubts=tuple(doubts),

@@ -20,8 +20,10 @@ from foretell.kubernetes.gitops.incomparable import (
     list_toggled_namespaces,
 )
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.uses import list_git_sources
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
@@ -30,7 +32,7 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     find_placeholders,
 )
-from foretell.model.doubt import Doubt
+from foretell.model.doubt import Doubt, make_answer
 from foretell.model.result import compare_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
@@ -51,6 +53,7 @@ class TargetChange:
     compares_revisions: bool
     has_mandatory_rules: bool
     knows_clusters: bool
+    assumed_aliases: Sequence[str] = ()
 
     @cached_property
     def current_objects(self) -> dict[tuple[str, ...], RenderedObject]:
@@ -97,7 +100,7 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, title)
         else:
-            yield Doubt(_get_reason(gap), gap.message, title)
+            yield Doubt(_get_reason(gap), gap.message, title, answer=gap.answer)
 
 
 def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
@@ -124,7 +127,7 @@ def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         else:
             prefix = "it fails with or without this change: " if gap.is_error else ""
             is_standing = _is_untouched(gap, pair, change) and not change.has_mandatory_rules
-            yield Doubt(_get_reason(gap), prefix + gap.message, title, is_standing)
+            yield Doubt(_get_reason(gap), prefix + gap.message, title, is_standing, gap.answer)
 
 
 def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
@@ -149,7 +152,9 @@ def _get_reason(gap: RenderGap) -> Reason:
 
 def _assume_placeholder(gap: RenderGap, title: str) -> Doubt:
     cause = f"{gap.missing_input} isn't in git" if gap.missing_input else gap.message
-    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan uses a placeholder", title)
+    effect = "renders the chart without them" if gap.omits_values else "uses a placeholder"
+    answer = "" if title else gap.answer  # the inventory can't give values to an owner
+    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title, answer=answer)
 
 
 def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:
@@ -231,6 +236,29 @@ def _doubt_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[Dou
                 "repository, it gets this change"
             )
             yield Doubt(Reason.OWN_ARTIFACT, detail, pair.source.title)
+
+
+def _doubt_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+    """A source only seems to be this repository. That says nothing about a change of the source."""
+    if not (change.assumed_aliases or change.pairs.assumed_repositories):
+        return
+    title = pair.source.title
+    sides = [list_git_sources(render.source) for render in pair.renders]
+    assumed = set[str]()
+    for name, _ in set[tuple[str, str]]().union(*sides):
+        assumed.update(change.pairs.assumed_repositories & {name})
+        if url := parse_source_url(name):
+            assumed.update(x for x in change.assumed_aliases if is_same_repository(url, x))
+    for name in sorted(assumed):
+        answer = make_answer(repoAliases=[name])
+        if sides[0] == sides[-1]:
+            detail = (
+                f"the plan assumes that `{name}` is this repository, because its paths are here"
+            )
+            yield Doubt(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
+        else:
+            detail = f"its source changes. Say in the inventory whether `{name}` is this repository"
+            yield Doubt(Reason.MISSING_SETTING, detail, title, answer=answer)
 
 
 def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
@@ -350,6 +378,7 @@ DOUBTS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Doubt]]] = (
     _doubt_lost_gaps,
     _doubt_namespaces,
     _doubt_own_artifacts,
+    _doubt_own_sources,
     _doubt_new_sync,
     _doubt_hidden_values_of_objects,
     _doubt_hidden_values_of_charts,

@@ -161,6 +161,8 @@ class SourcePairs:
     tracks_files: bool = False
     has_admission_policies: bool = False
     skipped_neighbors: Mapping[str, int] = field(default_factory=dict)
+    assumed_repositories: frozenset[str] = frozenset()
+    """The GitRepositories that no file defines, and that only seem to be this repository."""
 
     @cached_property
     def current(self) -> list[Render]:

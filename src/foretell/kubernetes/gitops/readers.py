@@ -11,6 +11,7 @@ from foretell.errors import (
 )
 from foretell.kubernetes.argocd import owner as argo_rules
 from foretell.kubernetes.argocd import translate as argo
+from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import owner as flux_rules
@@ -130,10 +131,12 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
         return RenderGap(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
+    lacks_apis = isinstance(error, ChartError) and error.lacks_apis
     return RenderGap(
         str(error),
         Reason.OLD_ERROR,
+        answer=APIS_ANSWER if lacks_apis else "",
         is_error=isinstance(error, VersionNotFound) or not (may_fail or may_have_variables),
-        lacks_apis=isinstance(error, ChartError) and error.lacks_apis,
+        lacks_apis=lacks_apis,
         error=error,
     )

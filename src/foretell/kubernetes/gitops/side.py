@@ -8,17 +8,20 @@ from dataclasses import dataclass, replace
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
+from foretell.kubernetes.flux.references import (
+    FluxReference,
+    can_be_referenced,
+    list_paths,
+    make_own_source,
+)
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.remotes import parse_source_url
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
-from foretell.text.nested import get_field
 
 COMPLETE, LACKS_REFERENCES, UNREADABLE = range(3)
 """The ranks of an owner's spec. The walk visits the most complete specs first."""
@@ -180,18 +183,17 @@ class WalkedSide:
                     missing.append((reference, owner))
         return missing
 
-    def names_this_repository(self, reference: FluxReference, owner: RenderedObject) -> bool:
-        """Return whether a GitRepository has this repository's name, and its user's path is here.
+    def has_paths_of(self, owners: Sequence[RenderedObject]) -> bool:
+        """Return whether most of these owners name a path that holds manifests in this checkout.
 
-        A platform team often defines the GitRepository of each tenant in a repository of its own.
+        The top folder doesn't count, because every repository has one.
         """
-        urls = filter(None, map(parse_source_url, self.context.config.repo_aliases))
-        names = {url.repository.rpartition("/")[2] for url in urls if url.repository}
-        path = get_field(owner.value, "spec", "path")
-        if reference.name not in names or not isinstance(path, str):
-            return False
-        folder = join_without_links(self.context.root, posixpath.normpath(path).lstrip("/"))
-        return folder is not None and folder.is_dir()
+        count = 0
+        for owner in owners:
+            paths = (item.path for item in list_paths(owner, ()) if item.path != ".")
+            folders = (join_without_links(self.context.root, path) for path in paths)
+            count += any(folder and any(folder.glob("**/*.y*ml")) for folder in folders)
+        return 2 * count >= len(owners)
 
     def define_as_this_repository(self, references: Iterable[FluxReference]) -> None:
         """Let these GitRepositories be the planned repository."""

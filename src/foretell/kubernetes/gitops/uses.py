@@ -44,7 +44,7 @@ def list_uses(
         owner = mask(pair.source.title)
         obstacle = None
         if gap := _find_obstacle(pair):
-            obstacle = Doubt(gap.reason, mask(gap.message), owner)
+            obstacle = Doubt(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
         locations, namespace = _locate(pair.source)
         yield SourceUse(
             files=tuple(sorted(pair.changed_files)),
@@ -93,6 +93,17 @@ def _find_obstacle(pair: SourcePair) -> RenderGap | None:
         return None
     own_gaps = (*list_own_gaps(pair.before, pair.after), *list_own_gaps(pair.after, pair.before))
     return None if any(gap.is_error for gap in own_gaps) else gaps[-1]
+
+
+def list_git_sources(source: ObjectSource) -> set[tuple[str, str]]:
+    """Return the URL and the revision of each repository that an owner names.
+
+    Its GitRepository is among them as `GitRepository/NAME`.
+    """
+    locations, _ = _locate(source)
+    sources = {(location.url, location.revision) for location in locations}
+    references = list_references(source.owner, ()) if source.owner else ()
+    return sources | {(item.alias, "") for item in references if item.kind == "GitRepository"}
 
 
 def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:

@@ -261,11 +261,12 @@ class _Walk:
         has_defined = False
         for side in self._sides:
             missing = await side.list_missing_repositories()
-            is_base = side is self._sides[0]
-            for reference, owner in missing:
-                if is_base and side.names_this_repository(reference, owner):
-                    self._own_repositories.add(reference)
             references = {reference for reference, _ in missing}
+            for reference in references:
+                owners = [owner for other, owner in missing if other == reference]
+                is_confirmed = reference.alias in side.context.config.repo_aliases
+                if is_confirmed or (side is self._sides[0] and side.has_paths_of(owners)):
+                    self._own_repositories.add(reference)
             if not self._context.assumes_sources:
                 references &= self._own_repositories
             side.define_as_this_repository(references)
@@ -550,11 +551,19 @@ class _Walk:
             before = entries[self._current].finish() if self._current in entries else None
             after = entries[self._proposed].finish() if self._proposed in entries else None
             is_affected = any(entry.key in self._affected for entry in entries.values())
-            pair = SourcePair(before, after, is_affected)
+            pair = _require_same_omissions(SourcePair(before, after, is_affected))
             inputs = [entry.inputs for entry in entries.values()]
             pairs.append(_add_files(pair, inputs, changes) if changes else pair)
         pairs.sort(key=lambda pair: (len(pair.source.owners), pair.source.owners))
-        return SourcePairs(pairs, bool(self._current), bool(self._proposed), bool(changes))
+        own = frozenset(reference.alias for reference in self._own_repositories)
+        assumed = own.difference(self._sides[0].context.config.repo_aliases)
+        return SourcePairs(
+            pairs,
+            bool(self._current),
+            bool(self._proposed),
+            bool(changes),
+            assumed_repositories=assumed,
+        )
 
     async def _finish(self) -> SourcePairs:
         """Return the pairs, with what the skipped sources and the old specs add."""
@@ -632,6 +641,21 @@ class _Walk:
             for path in sorted(documents.keys() & entry.inputs.paths):
                 values += documents[path]
             entry.extra_values = values
+
+
+def _require_same_omissions(pair: SourcePair) -> SourcePair:
+    """Discard a render that lacks other values than the other side. Its diff would be invented."""
+    if not (pair.before and pair.after):
+        return pair
+    old, new = ({gap for gap in render.gaps if gap.omits_values} for render in pair.renders)
+    if old == new:
+        return pair
+
+    def discard(render: Render) -> Render:
+        gaps = [RenderGap(gap.message, gap.reason) for gap in render.gaps if gap.omits_values]
+        return Render(render.source, gaps=tuple(gaps), values=render.values) if gaps else render
+
+    return replace(pair, before=discard(pair.before), after=discard(pair.after))
 
 
 def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:

@@ -31,6 +31,7 @@ _GLOB_OF_TOP_FOLDER = re.compile(rb"""Files\.Glob\s++["`]\*""")
 _LITERAL = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?' + rb"|'[^'\n]*+'?"
 _ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
 """Matches from `{{` to its `}}`. A string or a comment in between can have those braces too."""
+_GO_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*]|\*(?!/))*+(?:\*/(?: -)?\}\})?")
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
 _DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
 _HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
@@ -48,6 +49,8 @@ class ChartFingerprint:
 
     templates_digest: str = ""
     cluster_queries: tuple[str, ...] = ()
+    code_digest: str = ""
+    """Like `templates_digest`, but the same after an edit of a comment or of NOTES.txt."""
 
 
 def fingerprint_chart(
@@ -58,6 +61,7 @@ def fingerprint_chart(
     `definitions` has the content of each Chart.yaml by its folder.
     """
     parts: list[tuple[str, str]] = []
+    code: dict[tuple[str, str], str] = {}
     queries: list[str] = []
     unused, helpers = find_unused_data_files(files), _find_asking_helpers(files)
     # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
@@ -71,6 +75,9 @@ def fingerprint_chart(
         is_code = not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused)
         if is_code:
             parts.append((location, hashlib.sha256(content).hexdigest()))
+            if name.startswith("templates/"):
+                text = b"" if name == "templates/NOTES.txt" else _remove_comments(content)
+                code[parts[-1]] = hashlib.sha256(text).hexdigest()
         if is_code or reads_files or name == "values.yaml":
             queries += (digest("query", location, x) for x in _find_queries(content, helpers))
     for definition in definitions.values():
@@ -79,7 +86,23 @@ def fingerprint_chart(
         for entry in get_maps(definition, "dependencies"):
             settings = {key: value for key, value in entry.items() if key != "version"}
             parts.append((str(definition.get("name")), digest("dependency", settings)))
-    return ChartFingerprint(digest("templates", sorted(parts)), tuple(queries))
+    code_digest = digest("code", sorted((part[0], code.get(part, part[1])) for part in parts))
+    return ChartFingerprint(digest("templates", sorted(parts)), tuple(queries), code_digest)
+
+
+def _remove_comments(template: bytes) -> bytes:
+    """Return a template without the comments of Go and YAML, and without empty lines."""
+    lines, may_be_in_scalar = [], False
+    for line in _GO_COMMENT.sub(b"", template).splitlines():
+        before, separator, comment = line.partition(b"#")
+        is_comment = separator and not before[-1:].strip() and b"{{" not in comment
+        is_quoted = before.count(b'"') % 2 or before.count(b"'") % 2
+        if is_comment and not is_quoted and not (may_be_in_scalar and before):
+            line = before.rstrip()
+        may_be_in_scalar = may_be_in_scalar or line.rstrip(b"+- 0123456789").endswith((b"|", b">"))
+        if line.strip():
+            lines.append(line)
+    return b"\n".join(lines)
 
 
 def is_data_file(path: str) -> bool:

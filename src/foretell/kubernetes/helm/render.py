@@ -15,7 +15,7 @@ from typing import Any
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import (
     ChartVersion,
     correct_source_comments,
@@ -44,9 +44,11 @@ from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.value_reads import ValueMatcher
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.model.context import merge_config
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
+from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
@@ -67,6 +69,10 @@ _RENDERED_AS_INSTALL_NOTE = (
     "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
 )
 _FAILED_ACTION = re.compile(r"execution error at \((?P<file>[^:()\s]++):(?P<line>\d{1,6}):")
+_NIL_POINTER = re.compile(
+    r'(?<![^\s])(?P<file>[^:\s]++):(?P<line>\d{1,6}):\d++:?\s++executing "[^"]{1,300}+" at '
+    r"<\$?\.Values\.(?P<path>[\w.]++)>:\s++nil pointer"
+)
 _INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
@@ -79,11 +85,13 @@ class ChartError(RendererError):
     """helm can't render a chart.
 
     `lacks_apis` means that the chart asks for the cluster's APIs. `position` is the template and
-    the line at which `required` or `fail` has stopped it.
+    the line at which `required` or `fail` has stopped it, or at which it reads the value
+    `nil_path` from a map that doesn't exist.
     """
 
     lacks_apis = False
     position: tuple[str, int] | None = None
+    nil_path: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +148,7 @@ class HelmInputs:
             known,
             unknown,
             info.fingerprint.templates_digest,
+            info.fingerprint.code_digest,
             cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
             value_paths=tuple(matcher.paths),
             unread_values=tuple(matcher.unread),
@@ -256,6 +265,8 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     if path.stat().st_size > MAX_VALUES_BYTES:
         raise AgentRejected(f"values file {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
     content = path.read_bytes()
+    if content.startswith(GIT_CRYPT_HEADER):
+        raise NotRenderable(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
     value = _parse_single_map(content, f"values file {name}")
     check_value_count(value, f"values file {name}")
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
@@ -290,12 +301,17 @@ class HelmRenderer:
                 get_name_patterns(compare),
                 [inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
             )
-            lacks_apis = inputs.chart.info.uses_capabilities and not inputs.api_versions
+            nil_pointer = _NIL_POINTER.search(error.message)
+            lacks_apis = inputs.chart.info.uses_capabilities and not (
+                inputs.api_versions or nil_pointer
+            )
             failure = ChartError(
                 f"{message} ({APIS_NOTE})" if lacks_apis else message, reason=error.reason
             )
             failure.lacks_apis = lacks_apis
-            if position := _FAILED_ACTION.search(error.message):
+            if nil_pointer:
+                failure.nil_path = tuple(nil_pointer["path"].split("."))
+            if position := nil_pointer or _FAILED_ACTION.search(error.message):
                 failure.position = position["file"], int(position["line"])
             raise failure from None
 

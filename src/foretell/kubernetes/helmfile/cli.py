@@ -31,6 +31,7 @@ from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFil
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
     State,
+    create_unused_files,
     embed_values,
     wrap_templates,
 )
@@ -238,7 +239,9 @@ async def _run_twice(tools: AgentTools, command: _Command) -> list[CompletedProc
 
 
 def _prepare_embedding(copy: Path, output: bytes) -> None:
-    wrap_templates(copy, _parse_output(copy, output))
+    states = _parse_output(copy, output)
+    create_unused_files(copy, states)
+    wrap_templates(copy, states)
 
 
 def _read_outputs(copy: Path, build: Build, outputs: Sequence[CompletedProcess]) -> Build:

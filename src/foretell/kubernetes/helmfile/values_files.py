@@ -58,6 +58,27 @@ class UnreadableValues:
     digest: str
 
 
+def create_unused_files(copy: Path, states: Sequence[State]) -> None:
+    """Create the missing values files that only releases with `installed: false` name.
+
+    A deployment never opens them, but `--embed-values` does.
+    """
+    used, unused = set[str](), set[str]()
+    for state in states:
+        for release in state.fields.get_maps("releases"):
+            names = unused if release.value.get("installed") is False else used
+            prefix, folder = release.get_str("valuesPathPrefix"), os.path.dirname(state.file)
+            for entry in (entry for key in _KEYS for entry in release.value.get(key) or ()):
+                if isinstance(entry, str) and "*" not in entry:
+                    names.add(os.path.normpath(os.path.join(folder, prefix + entry)))
+    for name in unused - used:
+        with suppress(AgentRejected, OSError):  # it exists, or helmfile will say what is wrong
+            path = safe_join(copy, name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            with path.open("x") as file:
+                file.write("{}\n")
+
+
 def wrap_templates(copy: Path, states: Sequence[State]) -> None:
     """Replace each values template in the copy with one whose only value is its text."""
     templates = {

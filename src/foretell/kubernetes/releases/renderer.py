@@ -3,9 +3,10 @@
 import os
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
 
 from foretell.errors import AmbiguousYaml, NotRenderable
+from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
+from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
@@ -23,12 +24,15 @@ from foretell.kubernetes.kustomize.kustomization import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
 from foretell.kubernetes.releases.objects import read_inputs, read_release_output
-from foretell.kubernetes.releases.required_values import find_required_value
+from foretell.kubernetes.releases.required_values import (
+    find_nil_values,
+    find_required_value,
+    make_stand_in,
+)
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
 from foretell.kubernetes.sources.specs import (
-    PLACEHOLDER_PREFIX,
     EncryptedValues,
     GapScope,
     GitPath,
@@ -37,7 +41,7 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     make_placeholder_gap,
 )
-from foretell.model.doubt import Doubt
+from foretell.model.doubt import Doubt, make_answer
 from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
 from foretell.system.tree import safe_join
@@ -77,7 +81,7 @@ class ReleaseRenderer(Renderer[Release]):
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
         inputs = await _read_inputs(context, source)
-        inputs, rendered, missing = await _run_helm(context, inputs)
+        inputs, rendered, missing = await _run_helm(context, source, inputs)
         chart = inputs.chart
         output = await run_isolated(read_release_output, rendered.text, source, chart)
         if rendered.second_render not in (None, rendered.text):
@@ -119,7 +123,7 @@ async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
 
 
 async def _run_helm(
-    context: RenderContext, inputs: HelmInputs
+    context: RenderContext, release: Release, inputs: HelmInputs
 ) -> tuple[HelmInputs, HelmOutput, list[RenderGap]]:
     """Render a chart, with a placeholder for each value that it requires and doesn't get.
 
@@ -131,18 +135,29 @@ async def _run_helm(
         try:
             return inputs, await context.run_helm(inputs), gaps
         except ChartError as error:
-            first_error, path = first_error or error, None
-            if error.position and context.base and len(gaps) < _MAX_REQUIRED_VALUES:
-                path = await context.tools.isolation.run(
-                    find_required_value, inputs.chart, error.position, inputs.computed_values
-                )
-            if path is None:
+            first_error, paths = first_error or error, []
+            # No controller passes a value with `--set`, but a job that runs helm may.
+            may_be_set = release.deployer == HELM or not error.nil_path
+            if may_be_set and context.base and len(gaps) < _MAX_REQUIRED_VALUES:
+                paths = await _find_missing_values(context, inputs, error)
+            if not paths:
                 raise first_error from None  # a later one may be due to a placeholder
-            gaps.append(make_placeholder_gap(error.message, f"the value {'.'.join(path)}"))
-        value: Any = PLACEHOLDER_PREFIX + "-".join(path).lower().replace("_", "-")
-        for key in reversed(path):
-            value = {key: value}
-        inputs = replace(inputs, values=merge_values(inputs.values, value))
+            for path in paths:
+                gap = make_placeholder_gap(error.message, f"the value {'.'.join(path)}")
+                gaps.append(replace(gap, answer=make_answer(values=make_stand_in(path))))
+                inputs = replace(inputs, values=merge_values(inputs.values, make_stand_in(path)))
+
+
+async def _find_missing_values(
+    context: RenderContext, inputs: HelmInputs, error: ChartError
+) -> list[tuple[str, ...]]:
+    run_isolated, chart, position = context.tools.isolation.run, inputs.chart, error.position
+    if position is None:
+        return []
+    if error.nil_path:
+        return await run_isolated(find_nil_values, chart, position, error.nil_path)
+    path = await run_isolated(find_required_value, chart, position, inputs.computed_values)
+    return [path] if path else []
 
 
 async def _render_variants(
@@ -191,7 +206,7 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
             f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
             "see them, set `apiVersions`"
         )
-        yield Doubt(Reason.ASKS_CLUSTER, detail)
+        yield Doubt(Reason.ASKS_CLUSTER, detail, answer=APIS_ANSWER)
     if info.has_external_schema and not inputs.skips_schema_validation:
         yield Doubt(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.odd_documents import add_hidden_owners
@@ -22,7 +23,6 @@ from foretell.text.yaml import LoadedDocument, load_plain_documents
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
-_GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 _KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 
@@ -204,7 +204,7 @@ class RepositoryReader:
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
         name = self.relative_path(path)
         try:
-            if not content.startswith(_GIT_CRYPT_HEADER):
+            if not content.startswith(GIT_CRYPT_HEADER):
                 return any(map(_is_object, self._parse(path, content)))
             gap = RenderGap(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
         except AmbiguousYaml as error:

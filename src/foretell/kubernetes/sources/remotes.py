@@ -11,6 +11,7 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
+from foretell.model.doubt import make_answer
 from foretell.model.result import RemoteVersion
 from foretell.model.revision import is_pinned
 from foretell.reasons import Reason
@@ -91,7 +92,9 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) ->
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
     if file.url not in config.allowed_sources and not (unlisted and _find_pin(file)):
         raise NotRenderable(
-            f"it uses {file.url}. To download that, add it to allowedSources", Reason.NOT_ALLOWED
+            f"it uses {file.url}. To download that, add it to allowedSources",
+            Reason.NOT_ALLOWED,
+            answer=make_answer(allowedSources=[file.url]),
         )
     return _require_url(file.url)
 
@@ -118,6 +121,7 @@ def choose_repository(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name",
             Reason.OTHER_REVISION,
+            answer=make_answer(branch=location.revision.removeprefix("refs/heads/")),
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
@@ -125,10 +129,12 @@ def choose_repository(
     is_other = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
     if unlisted and (_find_pin(location) or is_other):
         return to_git_syntax(location.url)
+    key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
     raise NotRenderable(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
         "repoAliases. Otherwise, add it to allowedSources",
         Reason.NOT_ALLOWED,
+        answer=make_answer(**{key: [str(url)]}),
     )
 
 
@@ -164,7 +170,7 @@ def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
 
 
 def _list_planned_urls(config: FolderConfig) -> list[str]:
-    return list(filter(None, (config.repo_url, *config.repo_aliases)))
+    return list(filter(None, (config.repo_url, *config.repo_aliases, *config.assumed_aliases)))
 
 
 def _is_other_repository(location: GitPath, config: FolderConfig, root: Path) -> bool:

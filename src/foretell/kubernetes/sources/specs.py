@@ -79,11 +79,18 @@ class RenderGap:
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
     hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
     """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
+    answer: str = field(default="", compare=False)
+    """As in `Doubt`."""
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the gap of a source that may be valid."""
-        return cls(error.message, error.doubt)
+        return cls(error.message, error.doubt, answer=error.answer)
+
+    @property
+    def omits_values(self) -> bool:
+        """Whether a chart was rendered without the values of a Secret."""
+        return self.reason is Reason.HIDDEN_VALUE and self.has_placeholder
 
     @property
     def identity(self) -> tuple[object, ...]:

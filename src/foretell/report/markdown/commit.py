@@ -4,12 +4,17 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import groupby
 
-from foretell.model.commit import CommitReport
+from foretell.model.commit import CommitReport, InventoryAnswers
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import format_diff_lines
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
-from foretell.report.markdown.escape import escape_inline, format_code_block, to_single_line
+from foretell.report.markdown.escape import (
+    escape_inline,
+    format_code,
+    format_code_block,
+    to_single_line,
+)
 from foretell.report.markdown.findings import (
     format_about,
     format_finding_lines,
@@ -83,9 +88,30 @@ def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
 
 
 def format_ending(outline: Outline, budget: int) -> str:
-    """Return "About this plan" in `budget` characters, and the last line in small print."""
+    """Return "About this plan", the settings to paste, and the last line in small print.
+
+    Each of the first two has at most `budget` characters.
+    """
     about = format_about(outline.list_standing_facts(), budget)
+    if answers := outline.report.answers:
+        block, end = _format_answers(answers, budget), "</details>\n\n"
+        if about and not answers.is_needed:
+            about = f"{about.removesuffix(end)}{block}\n\n{end}"
+        else:
+            about += f"<details>\n<summary>Settings that answer this</summary>\n\n{block}\n\n{end}"
     return f"{about}<sub>{escape_inline(outline.format_footer())}</sub>"
+
+
+def _format_answers(answers: InventoryAnswers, budget: int) -> str:
+    if len(answers.text) > budget:
+        return (
+            "The settings are too long for a comment. `foretell plan` and the job's log have them."
+        )
+    advice = (
+        f"Correct this, and add it to {format_code(answers.path)}, below the keys that are already "
+        "there. It counts once it's on the target branch."
+    )
+    return f"{advice}\n\n{format_code_block(answers.text, 'yaml')}"
 
 
 def _format_changes(outline: Outline, budget: int) -> str:

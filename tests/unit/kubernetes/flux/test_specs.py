@@ -91,13 +91,7 @@ def test_a_value_of_a_secret_is_a_placeholder(
 @pytest.mark.parametrize(
     ("others", "spec", "error", "message"),
     [
-        ("", {"valuesFrom": refer("Secret")}, NotRenderable, "no planned file defines it"),
-        (
-            manifest("Secret", "data", data={"values.yaml": ENCRYPTED}),
-            {"valuesFrom": refer("Secret")},
-            NotRenderable,
-            "can't read it",
-        ),
+        ("", {"valuesFrom": refer()}, NotRenderable, "no planned file defines it"),
         (manifest("ConfigMap", "data"), {"valuesFrom": refer()}, AgentRejected, "key not found"),
         ("", {"valuesFrom": refer("Service")}, AgentRejected, "expected ConfigMap or Secret"),
         ("", {"upgrade": {"preserveValues": True}}, NotRenderable, "spec.upgrade.preserveValues"),

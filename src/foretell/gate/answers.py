@@ -1,0 +1,120 @@
+"""Collect the settings that would end a report's doubts, as one block of YAML (ADR 54).
+
+Whoever raises a doubt says which setting ends it. An agent doesn't know where the inventory keeps
+the config of a discovered target, so this module puts those keys in their place.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Container, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from foretell.discovery.answers import (
+    Answer,
+    declare_path,
+    format_answer,
+    merge_answers,
+    select_inline_values,
+)
+from foretell.discovery.target import Tool
+from foretell.discovery.terraform.list_writer import format_listed_path
+from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
+from foretell.gate.change import PlannedChange
+from foretell.model.commit import InventoryAnswers
+from foretell.model.context import merge_config
+from foretell.model.doubt import Doubt, is_unknown
+from foretell.model.rollup import TargetRollup
+from foretell.reasons import Reason
+from foretell.text.nested import get_map
+
+_CLUSTER_KEYS = ("apiVersions", "kubeVersion")
+_ENDED_BY_LINE = (Reason.RENDERED_ALONE, Reason.DEFAULT_VALUES)
+
+
+def collect_answers(
+    change: PlannedChange, targets: Sequence[TargetRollup], for_files: Sequence[str]
+) -> InventoryAnswers | None:
+    """Return the block, or None if no setting helps. `for_files` are from `make_answer`."""
+    if change.proposals is None:
+        return None  # the inventory lists its deployments, so it has no `discovery`
+    answers = [*(question.answer for question in change.questions), *map(_decode, for_files)]
+    is_needed = any(answers)
+    for rollup in targets:
+        for doubt in rollup.doubts:
+            own = list(filter(None, _list_settings(rollup, doubt)))
+            is_needed |= bool(own) and not doubt.is_standing
+            answers += own
+    merged = merge_answers(answers)
+    declared = get_map(change.discovery, "apps", "paths")
+    if lines := _propose_lines(change.proposals, targets, declared):
+        merged.setdefault("apps", {"paths": {}})["paths"].update(lines)
+        is_needed |= any(is_unknown(rollup.doubts) for rollup in targets)
+    if not merged:
+        return None
+    text = "\n  ".join(["discovery:", *format_answer(merged)])
+    return InventoryAnswers(change.inventory_path, text, is_needed)
+
+
+def _decode(answer: str) -> dict[str, Any]:
+    with suppress(ValueError):  # there is none, or a mask has broken it
+        return dict(json.loads(answer))
+    return {}
+
+
+def _list_settings(rollup: TargetRollup, doubt: Doubt) -> Iterator[Answer]:
+    settings = _decode(doubt.answer)
+    settings.pop("values", None)  # they go into the target's line
+    if config := {key: settings.pop(key) for key in _CLUSTER_KEYS if key in settings}:
+        agent = rollup.agents[0].invocation.agent.name
+        yield {"overrides": {f"agent:{agent}": {"jobAgentConfig": config}}}
+    yield settings
+    if doubt.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT) and not doubt.answer:
+        yield from _declare_owned_paths(rollup)
+
+
+def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Answer]:
+    """No setting makes an owner follow this revision, but its path can be planned without it."""
+    place = rollup.names.place if rollup.names else ""
+    for use in rollup.uses:
+        if use.owner and use.files and use.paths and "{{" not in "".join(use.paths):
+            path, *others = use.paths
+            line: dict[str, Any] = {"environments": [place or UNNAMED_ENVIRONMENT]}
+            if use.namespace:
+                line["namespace"] = use.namespace
+            if files := [name for name in others if name.endswith((".yaml", ".yml"))]:
+                line["valuesFiles"] = [format_listed_path(path, name) for name in files]
+            yield declare_path(path, line)
+
+
+def _propose_lines(
+    proposals: Mapping[str, tuple[str, Any]],
+    targets: Sequence[TargetRollup],
+    declared: Container[str],
+) -> dict[str, Any]:
+    """Return the lines of the discovered targets that were planned on a guess, or fail with it."""
+    lines, values, failing = {}, defaultdict(list), defaultdict(list)
+    for rollup in targets:
+        if rollup.target.resource_identifier not in proposals:
+            continue
+        path, line = proposals[rollup.target.resource_identifier]
+        for doubt in rollup.doubts:
+            has_failed = (
+                doubt.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING) and not doubt.subject
+            )
+            missing = _decode(doubt.answer).get("values")
+            is_guess = (path or ".") not in declared
+            if (has_failed and is_guess) or missing or doubt.reason in _ENDED_BY_LINE:
+                lines[path or "."] = line
+            if missing:
+                values[path or "."].append(missing)
+            if has_failed and rollup.agents[0].invocation.agent.name == Tool.HELMFILE:
+                failing[path or "."].append(rollup.target.environment_name)
+    for path, line in lines.items():
+        if values[path] and isinstance(line, Mapping):
+            merged = merge_config(*values[path], line.get("values", {}))
+            lines[path] = {**line, "values": select_inline_values(merged)}
+        # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
+        elif UNNAMED_ENVIRONMENT in failing[path] and isinstance(line, list) and line[1:]:
+            lines[path] = [name for name in line if name != UNNAMED_ENVIRONMENT]
+    return lines

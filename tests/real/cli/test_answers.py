@@ -1,0 +1,352 @@
+"""A comment offers the settings that end its doubts, and pasting them gives a clean plan."""
+
+import asyncio
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from foretell.cli.app import run
+from tests.canary import assert_absent
+from tests.ci_jobs import Branches, Edits
+from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import URL
+from tests.everyday.server import plan_in_both
+
+OLD_URL = "https://github.example.com/former/name.git"
+RED = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {color: red}\n"
+BLUE = RED.replace("red", "blue")
+MANIFEST, TEMPLATE, OWNER = "apps/web/prod/a.yaml", "chart/templates/a.yaml", "argocd/web.yaml"
+OVERLAY = {MANIFEST: RED, "apps/web/prod/kustomization.yaml": "resources: [a.yaml]"}
+CHART = {
+    "chart/Chart.yaml": "apiVersion: v2\nmaintainers: [{name: kim}]\nname: web\nversion: 1.0.0",
+    "chart/values.yaml": "extra: false",
+    TEMPLATE: RED,
+}
+OPTIONAL = CHART | {TEMPLATE: f"{{{{ if .Values.extra }}}}\n{RED}{{{{ end }}}}"}
+WORKFLOW = {
+    ".github/environments/values.prod.yaml": "extra: true",
+    ".github/environments/values.dev.yaml": "extra: false",
+    ".github/workflows/deploy.yml": """\
+jobs:
+  deploy:
+    steps:
+      - run: >-
+          helm upgrade --install --timeout 5m shop ./chart -n store
+          --values ./.github/environments/values.${{ inputs.stage }}.yaml
+          --set image.tag=$(git rev-parse HEAD) --set app.env=a --set 'password=a\\,canary-Zq81=='
+""",
+}
+NIL = RED + "immutable: {{ eq .Values.image.name .Values.image.tag }}\n"
+HELMFILE = """\
+environments:
+  default: {values: [missing.yaml]}
+  prod: {}
+---
+releases:
+  - {name: web, chart: ./chart}
+  - {name: old, chart: ./chart, installed: false, values: [env/old.yaml.gotmpl]}
+"""
+SECRET = """\
+apiVersion: v1
+kind: Secret
+metadata: {name: a, namespace: default}
+stringData: {values.yaml: "extra: true"}
+"""
+STRAY = {"scratch/db/a.yaml": RED}
+
+
+def write_object(api: str, kind: str, spec: object, name: str = "web") -> str:
+    metadata = {"name": name, "namespace": "default"}
+    return json.dumps({"apiVersion": api, "kind": kind, "metadata": metadata, "spec": spec})
+
+
+def make_spec(**source: object) -> dict[str, object]:
+    return {
+        "project": "default",
+        "source": {"repoURL": URL, "path": "apps/web/prod", **source},
+        "destination": {"server": "https://kubernetes.default.svc", "namespace": "default"},
+    }
+
+
+def argo(**source: object) -> dict[str, str]:
+    return OVERLAY | {
+        OWNER: write_object("argoproj.io/v1alpha1", "Application", make_spec(**source))
+    }
+
+
+def generated(generator: object) -> dict[str, str]:
+    template = {"metadata": {"name": "web-{{name}}"}, "spec": make_spec()}
+    spec = {"generators": [generator], "template": template}
+    return OVERLAY | {OWNER: write_object("argoproj.io/v1alpha1", "ApplicationSet", spec)}
+
+
+def flux(kind: str = "GitRepository", name: str = "tenant") -> dict[str, str]:
+    source = {"kind": kind, "name": name}
+    spec = {"interval": "1h", "prune": True, "path": "apps/web/prod", "sourceRef": source}
+    text = write_object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec)
+    return OVERLAY | {"clusters/prod/web.yaml": text}
+
+
+def release(*secrets: str) -> dict[str, str]:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    spec = {
+        "interval": "1h",
+        "chart": {"spec": {"chart": "chart", "reconcileStrategy": "Revision", "sourceRef": source}},
+        "valuesFrom": [{"kind": "Secret", "name": name} for name in secrets],
+    }
+    return {
+        "clusters/prod/web.yaml": write_object("helm.toolkit.fluxcd.io/v2", "HelmRelease", spec)
+    }
+
+
+def ask_cluster(condition: str) -> dict[str, str]:
+    template = f"{{{{ if {condition} }}}}\n{RED}{{{{ end }}}}"
+    return CHART | {"chart/values-prod.yaml": "", TEMPLATE: template}
+
+
+ARTIFACT = {"interval": "1h", "url": "oci://registry.invalid/acme/shop"}
+DOUBTS: dict[str, tuple[dict[str, str], str, bool]] = {
+    "no owner": (argo() | STRAY, "scratch/db/a.yaml", True),
+    "a neighbor without owner": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
+    "another branch": (argo(targetRevision="develop"), MANIFEST, True),
+    "a tag": (argo(targetRevision="v1.2.3"), MANIFEST, True),
+    "a former URL": (argo(repoURL=OLD_URL), MANIFEST, True),
+    "a plug-in": (argo(plugin={"name": "vault"}), MANIFEST, True),
+    "unknown clusters": (
+        generated({"clusters": {"selector": {"matchLabels": {"a": "b"}}}}),
+        MANIFEST,
+        True,
+    ),
+    "another service": (generated({"pullRequest": {"github": {}}}), MANIFEST, True),
+    "a source that isn't in git": (flux(), MANIFEST, True),
+    "a bucket": (flux("Bucket"), MANIFEST, True),
+    "its own artifact": (
+        flux("OCIRepository")
+        | {
+            "clusters/prod/source.yaml": write_object(
+                "source.toolkit.fluxcd.io/v1", "OCIRepository", ARTIFACT, "tenant"
+            )
+        },
+        MANIFEST,
+        True,
+    ),
+    "only defaults": (OPTIONAL, TEMPLATE, False),
+    "values of CI": (OPTIONAL | WORKFLOW, TEMPLATE, True),
+    "--set": (CHART | {"chart/values-prod.yaml": "", TEMPLATE: NIL}, TEMPLATE, True),
+    "shared values": (
+        CHART | {"chart/values-prod.yaml": "", "chart/values-common.yaml": "a: red"},
+        "chart/values-common.yaml",
+        False,
+    ),
+    "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, False),
+    "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, False),
+    "a generator's template": (OVERLAY | {"gen/a.yaml.tpl": RED}, "gen/a.yaml.tpl", False),
+    "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, True),
+}
+"""The files, the one that changes, and whether an object changes with the answer."""
+
+
+def merge_inventory(branches: Branches, text: str) -> None:
+    branches.git("switch", "main")
+    branches.main = branches.commit({"inventory.yaml": text})
+    branches.git("update-ref", "refs/remotes/origin/main", branches.main)
+    branches.git("rebase", "main", "feature")
+    branches.head = branches.git("rev-parse", "HEAD")
+
+
+def assert_clean(result: Run) -> None:
+    assert result.risk in ("none", "routine", "review"), result.comment
+    assert not re.search("```yaml|Question|Not covered", result.comment), result.comment
+    assert not any(target.get("assumptions") for target in result.targets), result.comment
+
+
+async def plan(shop: Shop, files: Edits, edits: Edits, paths: str = "") -> Run:
+    inventory = {"inventory.yaml": f"discovery: {{apps: {{paths: {{{paths}}}}}}}"} if paths else {}
+    shop.propose({**files, **inventory}, edits)
+    return await shop.plan_on_laptop("--no-validate")
+
+
+@pytest.mark.parametrize("name", DOUBTS)
+async def test_pasting_the_block_ends_the_doubt(shop: Shop, name: str) -> None:
+    files, path, has_changes = DOUBTS[name]
+    branches = shop.propose(files, {path: files[path].replace("red", "blue")})
+    first = await shop.plan_pull_request(branches, "--no-validate")
+    assert first.comment.count("```yaml") == 1, first.comment
+    assert "`inventory.yaml`" in first.comment
+    assert_absent("canary-Zq81", first.text)
+    merge_inventory(branches, first.comment.partition("```yaml\n")[2].partition("```")[0])
+    second = await shop.plan_pull_request(branches, "--no-validate")
+    assert_clean(second)
+    assert bool(second.changes) == has_changes
+
+
+async def test_a_server_offers_and_accepts_the_same_answer(shop: Shop, database: str) -> None:
+    inventory = "discovery: {repoAliases: [GitRepository/tenant], apps: {paths: {chart: [eu]}}}"
+    files = flux() | STRAY | CHART | {"inventory.yaml": inventory}
+    branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
+    comment = (await plan_in_both(shop, database, branches)).comment
+    assert "scratch/db: [default]" in comment
+    assert "GitRepository" not in comment
+
+
+@pytest.mark.parametrize(
+    ("files", "path", "file"),
+    [
+        (CHART, "chart", TEMPLATE),
+        (OVERLAY, "apps/*/prod", MANIFEST),
+        ({"examples/db/a.yaml": RED}, "examples", "examples/db/a.yaml"),
+        (CHART | {"helmfile.yaml": "releases: [{name: a, chart: ./chart}]"}, ".", TEMPLATE),
+    ],
+)
+async def test_a_line_names_its_path(shop: Shop, files: Edits, path: str, file: str) -> None:
+    line = "{name: till, environments: [live], namespace: 'shop-{{ environment.name }}'}"
+    result = await plan(shop, files, {file: BLUE}, f"'{path}': {line}")
+    assert re.fullmatch(r"till\b.* on live", result.plans[0]["headline"])
+    assert [change["namespace"] for change in result.changes] == ["shop-live"]
+
+
+async def test_not_deployed_never_hides_what_an_owner_reads(shop: Shop) -> None:
+    assert (await plan(shop, argo(), {MANIFEST: BLUE}, "apps: []")).changes
+
+
+async def test_a_pull_request_cannot_answer_for_itself(shop: Shop) -> None:
+    edits = {MANIFEST: BLUE, "inventory.yaml": "discovery: {apps: {paths: {apps: []}}}"}
+    assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
+
+
+async def test_a_line_leaves_other_doubts(shop: Shop) -> None:
+    result = await plan(shop, argo(plugin={"name": "a"}), {MANIFEST: BLUE}, "apps/web/prod: [prod]")
+    assert result.risk == "unknown"
+
+
+async def test_a_values_file_can_be_renamed_with_its_line(shop: Shop) -> None:
+    line = "discovery: {apps: {paths: {chart: [{name: prod, valuesFiles: [/a.yaml]}]}}}"
+    edits = {"a.yaml": None, "b.yaml": "extra: true", "inventory.yaml": line.replace("/a.", "/b.")}
+    branches = shop.propose(OPTIONAL | {"a.yaml": "extra: true", "inventory.yaml": line}, edits)
+    result = await shop.plan_pull_request(branches, "--no-validate")
+    assert (result.risk, result.changes) == ("review", [])
+
+
+PAINTED = CHART | {TEMPLATE: RED.replace("red", "'{{ .Values.color }}'")}
+
+
+@pytest.mark.parametrize(
+    ("file", "paths"),
+    [
+        ("chart/values-prod-us.yaml", "chart: [prod/us]"),
+        ("chart/values-prod.yaml", "chart: [production]"),
+        ("chart/envs/values-prod.yaml", "chart: [prod], chart/envs: []"),
+    ],
+)
+async def test_a_short_line_hides_no_values(shop: Shop, file: str, paths: str) -> None:
+    assert (await plan(shop, PAINTED | {file: "color: red"}, {file: "color: blue"}, paths)).changes
+
+
+async def test_a_renamed_values_file_brings_no_other_option(shop: Shop) -> None:
+    line = "discovery: {apps: {paths: {chart: [{name: prod, valuesFiles: [/a.yaml]}]}}}"
+    forged = line.replace("/a.yaml]", "/b.yaml], values: {color: red}")
+    edits = {"a.yaml": None, "b.yaml": "color: blue", "inventory.yaml": forged}
+    branches = shop.propose(PAINTED | {"a.yaml": "color: red", "inventory.yaml": line}, edits)
+    assert (await shop.plan_pull_request(branches, "--no-validate")).changes
+
+
+RISKS: dict[str, tuple[Edits, Edits, str]] = {
+    "a template that is off": (
+        OPTIONAL,
+        {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")},
+        "unknown",
+    ),
+    "a comment": (OPTIONAL, {TEMPLATE: "{{/* a */}}\n# b\n" + OPTIONAL[TEMPLATE]}, "review"),
+    "a new nil pointer": (CHART, {TEMPLATE: NIL}, "blocked"),
+    "a recording": (CHART, {"spec/cassettes/a/expected_values.yml": "a: b"}, "review"),
+    "Markdown": (flux(), {"apps/web/prod/README.md": ""}, "none"),
+    "a changed URL": (argo(repoURL=OLD_URL), argo(), "unknown"),
+    "a deleted stray file": (argo() | STRAY, dict.fromkeys(STRAY), "review"),
+    "an unlisted manifest": (argo(), {"apps/web/prod/b.yaml": BLUE}, "unknown"),
+    "exclude": (
+        OVERLAY | {"inventory.yaml": "discovery: {exclude: [gen]}"},
+        {"gen/a.tpl": RED},
+        "review",
+    ),
+    "values beside a Secret's": (CHART | release("a"), {"chart/values.yaml": "b: c"}, "unknown"),
+    "values under git-crypt": (
+        CHART | {"chart/values-prod.yaml": "\0GITCRYPT\0a"},
+        {"chart/values-prod.yaml": "\0GITCRYPT\0b"},
+        "unknown",
+    ),
+    "a manifest that a new kustomization leaves out": (
+        {"k8s/a.yaml": RED},
+        {"k8s/x/b.yaml": BLUE, "k8s/x/kustomization.yaml": "resources: []"},
+        "unknown",
+    ),
+    "another Secret": (
+        OPTIONAL | release("a") | {"clusters/prod/secret.yaml": SECRET},
+        release("b"),
+        "unknown",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", RISKS)
+async def test_nothing_is_invented_or_assumed_away(shop: Shop, name: str) -> None:
+    files, edits, risk = RISKS[name]
+    result = await plan(shop, files, edits)
+    assert result.risk == risk, result.messages
+    assert risk == "blocked" or "ConfigMap" not in [change["kind"] for change in result.changes]
+
+
+async def test_a_chart_is_rendered_without_a_secret_that_is_not_in_git(shop: Shop) -> None:
+    result = await plan(shop, CHART | release("a"), {TEMPLATE: BLUE})
+    assert (result.risk, len(result.changes)) == ("review", 1)
+    assert "renders the chart without them" in result.text
+
+
+async def test_many_unread_files_get_one_line(shop: Shop) -> None:
+    branches = shop.propose(OVERLAY, {f"ecs/{name}/task.jsonnet": "{}" for name in "abcd"})
+    assert "      ecs: []\n```" in (await shop.plan_pull_request(branches, "--no-validate")).comment
+
+
+async def test_init_starts_from_what_ci_runs(shop: Shop) -> None:
+    shop.propose(
+        OPTIONAL | WORKFLOW | OVERLAY, {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")}
+    )
+    assert await asyncio.to_thread(run, ["init", "--no-plan"]) == 0
+    shop.capsys.readouterr()
+    text = Path("inventory.yaml").read_text()
+    assert "# apps/web/prod: [prod]" in text
+    assert_absent("canary-Zq81", text)
+    result = await shop.plan_on_laptop("--no-validate")
+    assert re.fullmatch(r"web\b.* on prod", result.plans[0]["headline"])
+    assert [change["namespace"] for change in result.changes] == ["store"]
+
+
+def test_init_reports_a_broken_chart(shop: Shop) -> None:
+    shop.propose(CHART | {TEMPLATE: "{{ if }}"}, {})
+    assert run(["init"]) == 1
+    assert "can't be rendered" in shop.capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("settings", "problem"),
+    [
+        ("stacks: {folders: {dns: [prod]}}", "dns has no Terraform code"),
+        ("stacks: {workspace: '{{ env.name }}', folders: {db: [prod]}}", "env"),
+        ("apps: {paths: {chrat: [prod]}}", "chrat has nothing to deploy"),
+        ("apps: {valuesFiles: [a.yaml], paths: {chart: [prod]}}", "chart/a.yaml doesn't exist"),
+        ("apps: {paths: {apps/web/prod: [{name: a, values: {b: c}}]}}", "only a chart"),
+    ],
+)
+def test_validate_checks_the_lists(shop: Shop, settings: str, problem: str) -> None:
+    shop.propose(
+        CHART | OVERLAY | {"db/main.tf": ""}, {"inventory.yaml": f"discovery: {{{settings}}}"}
+    )
+    assert run(["inventory", "validate"]) == 1
+    assert problem in shop.capsys.readouterr().err
+
+
+async def test_a_file_can_be_left_out_of_a_deployed_folder(shop: Shop) -> None:
+    files = {"k8s/a.yaml": RED, "k8s/old.yaml": RED}
+    result = await plan(shop, files, {"k8s/a.yaml": BLUE}, "k8s: [prod], k8s/old.yaml: []")
+    assert (result.risk, len(result.changes)) == ("review", 1)
