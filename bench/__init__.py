@@ -18,6 +18,13 @@ class Line:
     goal: float
     note: str = ""
 
+    @property
+    def is_missed(self) -> bool:
+        """Whether the ratio, as it's printed, is above the goal or isn't a number."""
+        return not round(self.ratio, 2) <= self.goal
+
     def __str__(self) -> str:
         head = f"{self.name} ratio {self.ratio:.2f} goal {self.goal:.2f}"
+        if self.is_missed:
+            head += " MISSED"
         return "\n  ".join([head, *self.note.splitlines()])

@@ -33,9 +33,13 @@ def main(names: list[str]) -> int:
     if unknown := [name for name in names if name not in benchmarks]:
         print(f"No benchmark {', '.join(unknown)}. Names: {', '.join(benchmarks)}", file=sys.stderr)
         return 1
+    lines = []
     for name in names or [name for name in benchmarks if name not in SLOW]:
         for line in benchmarks[name]():
             print(line, flush=True)
+            lines.append(line)
+    missed = [line.name for line in lines if line.is_missed]
+    print(f"\n{len(missed)} of {len(lines)} goals missed", *missed, sep="\n  ")
     return 0
 
 

@@ -51,7 +51,7 @@ def _start_bare_server() -> None:
 
 
 def _plan(objects: int, targets: int) -> tuple[float, int]:
-    """Change an image in each object. Return the CPU seconds and the peak memory of the plan."""
+    """Scale each object. Return the CPU seconds and the peak memory of the plan."""
     inventory = {
         "jobAgents": [{"name": "manifests", "type": "manifests", "config": {"path": "apps"}}],
         "environments": [{"name": "production"}],
@@ -62,20 +62,21 @@ def _plan(objects: int, targets: int) -> tuple[float, int]:
         folder = Path(name)
         (folder / "inventory.yaml").write_text(json.dumps(inventory))
         (folder / "apps").mkdir()
-        (folder / "apps/web.yaml").write_text(_make_deployments(objects, "web:1"))
+        (folder / "apps/web.yaml").write_text(_make_deployments(objects, replicas=1))
         author = ["-c", "user.name=bench", "-c", "user.email=bench@example.test"]
         for command in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
             subprocess.run(["git", *command], cwd=folder, check=True)
-        (folder / "apps/web.yaml").write_text(_make_deployments(objects, "web:2"))
+        (folder / "apps/web.yaml").write_text(_make_deployments(objects, replicas=2))
         return _measure([str(FORETELL), "plan", "--local", "-o", "json"], folder)
 
 
-def _make_deployments(count: int, image: str) -> str:
+def _make_deployments(count: int, replicas: int) -> str:
     return "".join(
         f"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web-{number}}}\nspec:\n"
+        f"  replicas: {replicas}\n"
         f"  selector: {{matchLabels: {{app: web-{number}}}}}\n  template:\n"
         f"    metadata: {{labels: {{app: web-{number}}}}}\n"
-        f"    spec: {{containers: [{{name: web, image: '{image}'}}]}}\n"
+        f"    spec: {{containers: [{{name: web, image: web}}]}}\n"
         for number in range(count)
     )
 

@@ -111,9 +111,9 @@ def test_sigterm_stops_a_local_plan_permanently(
     inventory = make_inventory()
     inventory["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
     Path("inventory.yaml").write_text(json.dumps(inventory))
-    with installation.start("plan", "--local", TTY_COMPATIBLE="1", TERM="xterm") as process:
+    with installation.start("plan", "--local") as process:
         assert process.stderr is not None
-        assert any("1/4" in line for line in process.stderr)
+        assert any("1 of 4 targets" in line for line in process.stderr)
         process.terminate()
         assert process.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
     Path("inventory.yaml").write_text(json.dumps(make_inventory()))

@@ -208,11 +208,15 @@ class GiteaPullRequest:
         path = f"{self.repository.path}/pulls/{self.number}/reviews"
         self.repository.gitea.call("POST", path, user, event="APPROVED")
 
+    def wait_until_mergeable(self) -> None:
+        """After a push, Gitea refuses every merge until it has looked for conflicts."""
+        gitea, path = self.repository.gitea, f"{self.repository.path}/pulls/{self.number}"
+        gitea.processes.wait_until("gitea", lambda: gitea.call("GET", path)["mergeable"])
+
     def merge(self) -> str:
         """Try to merge as the owner. Return the reason if Gitea refuses, otherwise ""."""
         gitea, path = self.repository.gitea, f"{self.repository.path}/pulls/{self.number}"
-        # After a push, Gitea refuses every merge until it has looked for conflicts.
-        gitea.processes.wait_until("gitea", lambda: gitea.call("GET", path)["mergeable"])
+        self.wait_until_mergeable()
         response = gitea.request("POST", f"{path}/merge", Do="merge")
         return "" if response.is_success else str(response.json()["message"])
 

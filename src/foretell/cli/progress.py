@@ -1,18 +1,19 @@
-"""Show the progress of plans on standard error: bars in a terminal, lines for a slow plan."""
+"""Show the progress of plans on standard error: a live line in a terminal, a few in a log."""
 
+import os
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import chain, repeat
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from rich.console import Console
+from rich.text import Text
 
 from foretell.report.terminal import make_console
+from foretell.system.program_log import describe_activity
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
-
-if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
 
 ProgressCallback = Callable[[str, int, int, str], None]
 """Called with (deployment name, settled invocations, total invocations, wait reason).
@@ -20,63 +21,65 @@ ProgressCallback = Callable[[str, int, int, str], None]
 The total is 0 if it's unknown. The wait reason says what an agent is waiting for. It's "" if
 there is nothing to report.
 """
-_SECONDS_BETWEEN_LINES = 30
-"""Outside a terminal, a line only shows that a slow plan is still running."""
+_CI_VARIABLES = ("CI", "GITHUB_ACTIONS", "TF_BUILD")
+_PAUSES_SECONDS = (15, 15, 30, 60, 60, 120, 300)
+"""The time between the lines of a log. The last one is repeated."""
 
 
 @contextmanager
 def show_progress() -> Iterator[ProgressCallback]:
     """Yield the callback that shows the progress."""
     console = make_console(stderr=True)
-    if not console.is_terminal:
-        yield _PlainProgress(console).update
+    status = _Status(console)
+    # CI systems give a job a terminal, or force colors, but their logs keep each redrawn line.
+    if console.is_interactive and console.file.isatty() and not any(map(os.getenv, _CI_VARIABLES)):
+        from rich.live import Live  # slow to import
+
+        with Live(console=console, transient=True, get_renderable=status.draw):
+            yield status.update
         return
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
-
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn())
-    with Progress(*columns, console=console, transient=True) as progress:
-        yield _TerminalProgress(progress).update
-
-
-class _TerminalProgress:
-    def __init__(self, progress: "Progress") -> None:
-        self._progress = progress
-        self._tasks: dict[str, TaskID] = {}
-        self._wait_reasons = _WaitReasons(progress.console)
-
-    def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-        if deployment_name not in self._tasks:
-            self._tasks[deployment_name] = self._progress.add_task(
-                deployment_name, total=total or None
-            )
-        self._progress.update(self._tasks[deployment_name], completed=done, total=total or None)
-        self._wait_reasons.print(deployment_name, wait_reason)
+    has_ended = threading.Event()
+    printer = threading.Thread(target=status.print_lines, args=(has_ended,), daemon=True)
+    printer.start()
+    try:
+        yield status.update
+    finally:
+        has_ended.set()
+        printer.join()
 
 
-class _PlainProgress:
-    def __init__(self, console: Console) -> None:
-        self._console = console
-        self._line, self._printed_at = "", monotonic()
-        self._wait_reasons = _WaitReasons(console)
-
-    def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-        count = f"{done} of {total} targets" if total else f"{pluralize(done, 'target')} planned"
-        line = f"{deployment_name}: {count}"
-        is_due = monotonic() - self._printed_at >= _SECONDS_BETWEEN_LINES
-        if is_due and done != total and line != self._line:
-            self._line, self._printed_at = line, monotonic()
-            self._console.print(line)
-        self._wait_reasons.print(deployment_name, wait_reason)
-
-
-class _WaitReasons:
-    """Prints each wait reason only once, even though every poll repeats it."""
+class _Status:
+    """How far the plan is. Another thread shows it, because one step can take minutes."""
 
     def __init__(self, console: Console) -> None:
-        self._console = console
-        self._printed: set[str] = set()
+        self._console, self._started = console, monotonic()
+        self._count = "Planning"
+        self._wait_reasons: set[str] = set()
 
-    def print(self, deployment_name: str, wait_reason: str) -> None:
-        if wait_reason and wait_reason not in self._printed:
-            self._printed.add(wait_reason)
+    def update(self, deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+        if total:
+            self._count = f"{deployment_name}: {done} of {pluralize(total, 'target')}"
+        elif done:
+            self._count = f"{deployment_name}: {pluralize(done, 'target')} planned"
+        if wait_reason and wait_reason not in self._wait_reasons:  # every poll repeats it
+            self._wait_reasons.add(wait_reason)
             self._console.print(f"{deployment_name} is waiting: {escape_invisible(wait_reason)}")
+
+    def describe(self) -> str:
+        minutes, seconds = divmod(int(monotonic() - self._started), 60)
+        line = f"[{minutes}:{seconds:02}] {self._count}"
+        if activity := describe_activity():
+            line = f"{line}. Now: {activity}"
+        # A pull request chooses these names, and runners take `##[` and `##vso[` for a command.
+        return escape_invisible(" ".join(line.replace("#", "").split()))
+
+    def draw(self) -> Text:
+        text = Text(self.describe(), style="dim")
+        text.truncate(self._console.width, overflow="ellipsis")
+        return text
+
+    def print_lines(self, has_ended: threading.Event) -> None:
+        for pause in chain(_PAUSES_SECONDS, repeat(_PAUSES_SECONDS[-1])):
+            if has_ended.wait(pause):
+                return
+            self._console.print(self.describe())

@@ -6,8 +6,6 @@ own changes, for two reasons: its branch is behind the target branch, or the dep
 
 from dataclasses import replace
 
-import structlog
-
 from foretell.engine.agent.interface import Agent
 from foretell.engine.store.pull_requests import Forge
 from foretell.errors import ForetellError
@@ -17,9 +15,8 @@ from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.result import VALUES, Done
 from foretell.model.revision import Baseline, ComparedRevisions, is_same_commit
 from foretell.reasons import Reason
+from foretell.system.quiet import get_log
 from foretell.text.wording import abbreviate_hashes
-
-_log = structlog.get_logger()
 
 
 async def find_target_branch(forge: Forge | None, request: PlanRequest) -> TargetBranch | None:
@@ -32,7 +29,7 @@ async def find_target_branch(forge: Forge | None, request: PlanRequest) -> Targe
         try:
             branch = await _ask_forge(forge, request.github, webhook.base_branch)
         except ForetellError as error:
-            _log.warning("target_branch.unknown", error=error.message)
+            get_log().warning("target_branch.unknown", error=error.message)
     if branch is None and webhook.merge_base:
         branch = TargetBranch(webhook.base_branch, webhook.merge_base)
     # A request to the API gets exactly the commit that it names.

@@ -23,7 +23,7 @@ from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
-from foretell.system.program_log import explain_programs
+from foretell.system.program_log import explain_programs, report_activity
 from foretell.system.quiet import get_log
 from foretell.text.wording import pluralize
 
@@ -171,7 +171,8 @@ def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
     """Call `agent.plan`, and return its results, a final status, or when to poll again."""
     context = _make_attempt_context(invocation)
-    with explain_programs(f"target {context.side.resource.get('identifier')}"):
+    identifier = str(context.side.resource.get("identifier"))
+    with explain_programs(f"target {identifier}"), report_activity(identifier):
         outcome: object = await agent.plan(context, invocation.state)
     match outcome:
         case Pending():

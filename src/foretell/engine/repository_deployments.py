@@ -8,8 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-import structlog
-
 from foretell.engine.store.interface import Tx
 from foretell.errors import AgentRejected, InvalidRequest, Problem
 from foretell.inventory.repository import (
@@ -31,13 +29,13 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
+from foretell.system.quiet import get_log
 
 Deployments = Sequence[tuple[WorkspaceId, Deployment]]
 """Deployments with their workspaces."""
 _UNFILTERED_REQUEST = PlanRequest(tag="")
 _ANY_VERSION = Version("HEAD")
 """A stand-in version for rendering URLs. The repository must not depend on the version."""
-_log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +71,7 @@ class RepositoryDeployments:
                 )
         workspaces = {workspace_id for workspace_id, _ in deployments}
         if len(workspaces) > 1:
-            _log.warning(
+            get_log().warning(
                 "repository.ambiguous",
                 repository=f"{repository.owner}/{repository.name}",
                 workspaces=sorted(workspaces),

@@ -31,6 +31,7 @@ VARIABLES: Final = frozenset(
 """The variables of every template."""
 _PLAIN_VARIABLE: Final = re.compile(r"\{\{ *+\.?([a-z]++(?>\.[a-zA-Z]\w*+)++) *+\}\}", re.ASCII)
 _MAX_PLAIN_LENGTH: Final = 1000
+_MAX_PLAIN_ITEMS: Final = 100
 LIMITS: Final = Limits(
     timeout=timedelta(seconds=5),
     memory_bytes=256 * 1024**2,
@@ -114,19 +115,28 @@ def render_in_process(value: Any, variables: Mapping[str, Any]) -> Any:
     return _replace_templates(value, "", rendered.__getitem__)
 
 
-def _substitute(text: str, variables: Mapping[str, Any]) -> str | None:
-    """Render a short template that only copies short strings, or else return None.
+def _substitute(text: str, variables: Mapping[str, Any]) -> Any:
+    """Render a short template that only copies short strings or a list of them, or return None.
 
     Most templates are like `live/{{ environment.name }}`, and need neither Jinja nor a process.
     """
     if len(text) > _MAX_PLAIN_LENGTH:
         return None
-    parts = _PLAIN_VARIABLE.split(text)
+    parts: list[Any] = _PLAIN_VARIABLE.split(text)
     if any("{" in part or "\r" in part for part in parts):  # Jinja rewrites line endings
         return None
     parts[1::2] = (get_dotted(variables, name) for name in parts[1::2])
-    is_plain = all(type(part) is str and len(part) <= _MAX_PLAIN_LENGTH for part in parts)
-    return "".join(parts) if is_plain and all(map(str.isascii, parts)) else None
+    match parts:
+        case ["", dict(mapping), ""] if not mapping:
+            return {}
+        case ["", list(items), ""] if len(items) <= _MAX_PLAIN_ITEMS and _are_plain(items):
+            return list(items)
+        case _:
+            return "".join(parts) if _are_plain(parts) else None
+
+
+def _are_plain(values: list[Any]) -> bool:
+    return all(type(x) is str and len(x) <= _MAX_PLAIN_LENGTH and x.isascii() for x in values)
 
 
 def find_template_problems(value: Any) -> Iterator[tuple[KeyPath, str]]:

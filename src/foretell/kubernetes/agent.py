@@ -8,7 +8,7 @@ own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
 import asyncio
 from abc import abstractmethod
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import asdict, astuple, dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
@@ -106,8 +106,8 @@ class Manifests:
         if self.cache_key:
             return digest("manifests", self.cache_key, repr(self.releases), self.variants)
         content = self.text, self.second_render, self.values, self.related, self.variants
-        owners = list(map(astuple, self.releases)), list(map(astuple, self.deleted_scopes))
-        return digest("manifests", *content, *owners, self.is_partial)
+        owners = encode((self.releases, self.deleted_scopes))
+        return digest("manifests", *content, owners, self.is_partial)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
         """Return the render with these objects as variants. Their secrets are still masked."""

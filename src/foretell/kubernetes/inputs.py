@@ -56,8 +56,8 @@ class Inputs:
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
-            self.paths | other.paths,
-            self.searched | other.searched,
+            _unite(self.paths, other.paths),
+            _unite(self.searched, other.searched),
             self.settings + other.settings,
             self.has_remote_charts or other.has_remote_charts,
             self.has_remote_files or other.has_remote_files,
@@ -75,6 +75,13 @@ class Inputs:
         return is_watched or not self.paths.isdisjoint(changes.paths)
 
 
+def _unite(first: frozenset[str], second: frozenset[str]) -> frozenset[str]:
+    """Return one of the sets if possible. A set that many sources share is pickled only once."""
+    if second <= first:
+        return first
+    return second if first <= second else first | second
+
+
 class _Checkout(FrozenCheckout):
     """Searches each file only once for each word or pattern, however many sources read it."""
 
@@ -82,6 +89,7 @@ class _Checkout(FrozenCheckout):
         super().__init__(root)
         self.extract = cache(lambda path, find: find(read_input(root, path)))
         self._read_words = cache(lambda path: _join_words(read_input(root, path)))
+        self.select_by_name = lru_cache(64)(_select_by_name)
         self._searched = defaultdict[object, set[str]](set)
         self._matching = defaultdict[object, set[str]](set)
 
@@ -101,6 +109,10 @@ class _Checkout(FrozenCheckout):
         if isinstance(needle, bytes):
             return b" %b " % needle in self._read_words(path)
         return bool(needle.search(read_input(self.root, path)))
+
+
+def _select_by_name(paths: frozenset[str], endings: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(path for path in paths if path.endswith(endings))
 
 
 class Vocabulary:
@@ -133,7 +145,7 @@ class Vocabulary:
         """Return whether the settings, or a file whose name ends like this, match the pattern."""
         paths = self.inputs.paths
         if file_names:
-            paths = frozenset(path for path in paths if path.endswith(file_names))
+            paths = self._checkout.select_by_name(paths, file_names)
         return bool(pattern.search(self._settings)) or self._checkout.has_any(paths, pattern)
 
     def extract(self, find: Extractor) -> frozenset[str]:
@@ -168,6 +180,11 @@ class InputFinder:
             key, lambda: self.isolation.run(_record_inputs, root, self._id, step, args)
         )
 
+    async def compute(self, key: str, step: Callable[..., T], *args: object) -> T:
+        """Return the result of a step, without its reads. `key` stands for its arguments."""
+        key = digest("step", encode(step), key)
+        return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
+
     async def select(
         self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[Vocabulary], bool]
     ) -> list[str]:
@@ -179,10 +196,7 @@ class InputFinder:
     async def list_charts(self) -> frozenset[str]:
         """Return the last segment of each path that may be a chart in the base or the head."""
         changes = self.changes
-        return await self._cache.get_or_create(
-            "chart-names",
-            lambda: self.isolation.run(_list_chart_names, changes.head, sorted(changes.files)),
-        )
+        return await self.compute("the change", _list_chart_names, changes.head, changes.files)
 
     async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
         """Return the inputs that consist of these files, which may not exist."""

@@ -26,7 +26,7 @@ from packageurl.contrib.purl2url import get_download_url
 from foretell.errors import AgentError, InvalidRequest, Unavailable
 from foretell.system.download import Downloader
 from foretell.system.network import Network
-from foretell.text.urls import parse_url
+from foretell.text.urls import Url, parse_url
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -88,12 +88,21 @@ class Channel:
         return f"{get_download_url(str(package)).rpartition('/')[0]}/{file}"  # type: ignore[no-untyped-call]
 
 
-async def download(address: str) -> bytes:
-    """Return a file of up to 512 MiB. The URL can have a login. Raises Unavailable."""
+def read_host(address: str) -> str:
+    """Return the server of a URL, without its login and its path. Raises Unavailable."""
+    return _parse_address(address).server
+
+
+def _parse_address(address: str) -> Url:
     try:
-        url = parse_url(address)
+        return parse_url(address)
     except InvalidRequest:
         raise Unavailable(_INVALID_CHANNEL) from None
+
+
+async def download(address: str) -> bytes:
+    """Return a file of up to 512 MiB. The URL can have a login. Raises Unavailable."""
+    url = _parse_address(address)
     login = base64.b64encode(f"{url.user}:{url.password}".encode()).decode()
     authorization = f"Basic {login}" if url.user or url.password else ""
     downloader = Downloader(Network(uses_proxy=True), _MAX_BYTES, authorization, timeout=_TIMEOUT)

@@ -17,23 +17,13 @@ from foretell.system.http import (
     RetryPolicy,
     make_default_tls_context,
 )
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.network import UNRESTRICTED, Network, TlsFiles
 from foretell.text.urls import Url, parse_url
 
 _MAX_REDIRECTS = 5
 _RETRIES = RetryPolicy(
     attempts=3, max_delay=timedelta(seconds=10), statuses=UNAVAILABLE_STATUSES | {408, 429, 500}
 )
-
-
-@dataclass(frozen=True, slots=True)
-class TlsFiles:
-    """A CA to trust besides the machine's, and a client certificate."""
-
-    ca: str = ""
-    certificate: str = ""
-    key: str = ""
-    skips_verification: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +36,7 @@ class Downloader:
     network: Network
     max_bytes: int
     authorization: str = field(default="", repr=False)
-    tls: TlsFiles = TlsFiles()
+    tls: TlsFiles = field(default_factory=TlsFiles)
     timeout: timedelta = timedelta(minutes=2)
 
     async def read(self, url: Url) -> bytes:

@@ -56,6 +56,10 @@ class MemoryCache:
                     self._evict(key)
                 await asyncio.wait([task])  # until it has stopped its processes
 
+    def find(self, key: str) -> Any:
+        """Return the result for `key`, or None unless it's ready."""
+        return self._tasks[key].result() if key in self._sizes else None
+
     def _cache_task(self, key: str, task: "asyncio.Task[Any]") -> None:
         self._tasks[key] = task
         task.add_done_callback(lambda done: self._record_result(key, done))

@@ -36,6 +36,16 @@ _SOCKS_HOST_UNREACHABLE: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """A CA to trust besides the machine's, and a client certificate."""
+
+    ca: str = ""
+    certificate: str = ""
+    key: str = ""
+    skips_verification: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Network:
     """Decides which servers can be reached.
 

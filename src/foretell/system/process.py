@@ -30,7 +30,7 @@ from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
 from foretell.system.links import disable_links, restore_links
-from foretell.system.program_log import describe_command, log_program
+from foretell.system.program_log import describe_command, log_program, report_activity
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -186,11 +186,12 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     child = _Child(name.partition(" ")[0] or argv[0], limits, supervisor)
     work = limits.confinement.work if limits.confinement else None
     await _change_links(restore_links, work)
-    started = monotonic()
+    name, started = name or describe_command(argv), monotonic()
     try:
-        return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
+        with report_activity(name):
+            return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
     finally:
-        log_program(name or describe_command(argv), monotonic() - started)
+        log_program(name, monotonic() - started)
         await _change_links(disable_links, work)
 
 

@@ -1,4 +1,4 @@
-"""List each program that runs, with the reason, in the debug log. It shows why a plan was slow."""
+"""Tell why a plan is slow: what it's working on, and in the debug log each program that has run."""
 
 import logging
 import os
@@ -11,6 +11,8 @@ from typing import Final
 LOGGER: Final = logging.getLogger("foretell.programs")
 """`configure_logging` forwards it to structlog, which a Job's runner doesn't have."""
 _REASONS: Final = ContextVar[tuple[str, ...]]("reasons", default=())
+_SUBJECTS: Final = ContextVar[tuple[str, ...]]("subjects", default=())
+_ACTIVITIES: Final[dict[object, tuple[str, ...]]] = {}
 _SUBCOMMAND: Final = re.compile(r"[a-z][a-z-]{1,20}")
 
 
@@ -25,6 +27,28 @@ def explain_programs(reason: str) -> Iterator[None]:
         yield
     finally:
         _REASONS.reset(token)
+
+
+@contextmanager
+def report_activity(subject: str) -> Iterator[None]:
+    """Say what this block works on, such as a target, and inside of that a source or a program.
+
+    A subject is printed as it is, like a reason.
+    """
+    subjects, key = (*_SUBJECTS.get(), subject), object()
+    token = _SUBJECTS.set(subjects)
+    _ACTIVITIES[key] = subjects
+    try:
+        yield
+    finally:
+        del _ACTIVITIES[key]
+        _SUBJECTS.reset(token)
+
+
+def describe_activity() -> str:
+    """Return the oldest of the most specific activities, or "". Any thread may call this."""
+    subjects: tuple[str, ...] = max(_ACTIVITIES.copy().values(), key=len, default=())
+    return ", ".join(subjects)
 
 
 def describe_command(argv: Sequence[str]) -> str:

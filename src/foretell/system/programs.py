@@ -22,6 +22,7 @@ import msgspec
 
 from foretell.errors import ProgramUnusable, Unavailable
 from foretell.system.process import Limits, ProcessError, run, search_path
+from foretell.system.program_log import report_activity
 from foretell.system.quiet import IS_QUIET, get_log
 from foretell.system.scratch import make_staging_dir
 
@@ -92,6 +93,10 @@ class PackageFile:
     def is_in_channel(self) -> bool:
         """Whether it's a conda package."""
         return "://" not in self.file
+
+    def locate(self, channel: "Channel") -> str:
+        """Return its URL, which can have a login. Raises Unavailable."""
+        return channel.locate(self.platform, self.file) if self.is_in_channel else self.file
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +204,8 @@ class Programs:
         return Channel(self._settings.program_channel)
 
     async def _download(self, program: Program, pin: Pin, path: Path) -> None:
+        from foretell.system.conda import read_host  # slow to import
+
         if not self._settings.download_programs:
             raise _make_missing_error(program, "FORETELL_DOWNLOAD_PROGRAMS is false")
         retry_at, reason = self._failures.get(program, (0.0, ""))
@@ -206,18 +213,23 @@ class Programs:
             raise _make_missing_error(program, reason)
         try:
             archive = await pin.find_archive(self._channel)
-            version = pin.version if archive.is_in_channel else f"from {Path(archive.file).name}"
-            self._announce_download(program.name, version, path)
-            await download_executable(self._channel, archive, path)
+            version = pin.version if archive.is_in_channel else f"in {Path(archive.file).name}"
+            name, host = program.name, read_host(archive.locate(self._channel))
+            line = f"Downloading {name} {version} from {host}"
+            self._announce(line, "program.downloading", program=name, version=version, host=host)
+            with report_activity(f"downloading {name}"):
+                size = await download_executable(self._channel, archive, path)
+            line = f"Downloaded {size / 1e6:.1f} MB to {path}"
+            self._announce(line, "program.downloaded", program=name, bytes=size)
         except Unavailable as error:
             self._failures[program] = (monotonic() + _RETRY_SECONDS, error.message)
             raise _make_missing_error(program, error.message) from error
 
-    def _announce_download(self, name: str, version: str, path: Path) -> None:
+    def _announce(self, line: str, event: str, **fields: object) -> None:
         if self._on_server or IS_QUIET.get():
-            get_log().info("program.downloading", program=name, version=version)
+            get_log().info(event, **fields)
         else:
-            print(f"Downloading {name} {version} to {path}", file=sys.stderr)
+            print(line, file=sys.stderr)
 
 
 def _make_missing_error(program: Program, reason: str) -> ProgramUnusable:
@@ -226,18 +238,15 @@ def _make_missing_error(program: Program, reason: str) -> ProgramUnusable:
     )
 
 
-async def download_executable(channel: "Channel", archive: PackageFile, destination: Path) -> None:
+async def download_executable(channel: "Channel", archive: PackageFile, destination: Path) -> int:
     """Download a package, and atomically move its executable of that name to `destination`.
 
-    Raises Unavailable.
+    Return the package's size in bytes. Raises Unavailable.
     """
     from foretell.system.conda import download, unpack_file
 
-    if archive.is_in_channel:
-        url, folder = channel.locate(archive.platform, archive.file), "bin"
-    else:
-        url, folder = archive.file, "controller-tools/envtest"
-    content = await download(url)
+    folder = "bin" if archive.is_in_channel else "controller-tools/envtest"
+    content = await download(archive.locate(channel))
     await asyncio.to_thread(verify_checksum, content, archive)
     try:
         with make_staging_dir(destination.parent) as staging_dir:
@@ -247,6 +256,7 @@ async def download_executable(channel: "Channel", archive: PackageFile, destinat
             executable.replace(destination)
     except OSError as error:
         raise Unavailable(f"cannot write {destination}: {error.strerror}") from error
+    return len(content)
 
 
 def verify_checksum(content: bytes, archive: PackageFile) -> None:

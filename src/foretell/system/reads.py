@@ -9,7 +9,7 @@ import os
 import posixpath
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
@@ -36,6 +36,7 @@ class FrozenCheckout:
         self.resolve = cache(self._resolve)
         self.list_entries = cache(lambda folder: tuple(list_entries(root, folder)))
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
+        self.known_steps: dict[Hashable, Reads] = {}
         self._read_link = cache(partial(_read_link, root))
 
     def __reduce__(self) -> tuple[type["FrozenCheckout"], tuple[Path]]:
@@ -109,6 +110,18 @@ class Reads:
         real_path, entries = self._snapshot.resolve(path)
         self.paths.update(entries)
         return real_path
+
+    def add_once(self, key: Hashable, step: Callable[["Reads"], bool]) -> None:
+        """Record what a step reads. If it returns True, it never runs again for this key."""
+        known = self._snapshot.known_steps
+        own = known.get(key) or Reads(self._snapshot)
+        try:
+            if key not in known and step(own):
+                known[key] = own
+        finally:
+            self.paths |= own.paths
+            self.searched |= own.searched
+            self.excluded |= own.excluded
 
     def list_files(self, folder: str) -> Sequence[str]:
         """Record that a folder is searched, and return the files and links below it."""

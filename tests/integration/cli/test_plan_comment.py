@@ -60,7 +60,7 @@ def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branch
 async def sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
     """Skip the second that a sandbox takes to start. `tests/real/cli/test_gate.py` uses one."""
     async with agent_tools() as tools:
-        monkeypatch.setattr(plan_comment, "FunctionSandbox", lambda: nullcontext(tools.isolation))
+        monkeypatch.setattr(plan_comment, "_make_sandbox", lambda: nullcontext(tools.isolation))
 
 
 @pytest.fixture

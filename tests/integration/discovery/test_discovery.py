@@ -360,7 +360,8 @@ def test_only_the_base_can_make_another_url_seem_to_be_this_repository(
     root = {"root.yaml": application("web", "charts/web", URL.replace("//", f"//me:{CANARY}@"))}
     found = discover({**CHART, **(root if is_in_base else {})}, root, origin)
     assert found.head.inventory.agents[-1].config.get("assumedAliases", []) == [URL] * is_in_base
-    assert ("charts/web" not in list_paths(found)) is is_in_base
+    paths = [resource.config["path"] for resource in found.head.inventory.resources]
+    assert ("charts/web" not in paths) is is_in_base
     assert CANARY.encode() not in pickle.dumps(found)
 
 
@@ -570,7 +571,7 @@ def test_terragrunt_units_are_opt_in_and_their_modules_are_not_stacks(discover: 
     }
     disabled = discover(files, {"live/prod/dns/terragrunt.hcl": "# changed"})
     assert list_targets(disabled.head) == {}
-    assert any("agent:terraform" in str(question) for question in disabled.questions)
+    assert any("list your stacks" in str(question) for question in disabled.questions)
 
 
 def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover) -> None:

@@ -139,7 +139,9 @@ async def test_a_missing_program_is_downloaded_once(
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"pinned", 0o755)
     assert mirror.list_cached_files() == [path]
     assert [request.rpartition("/")[2] for request in mirror.requests] == [FILE]
-    assert capsys.readouterr() == ("", f"Downloading kustomize 1.2.3 to {path}\n")
+    before, after = capsys.readouterr().err.splitlines()
+    assert before.rstrip("0123456789") == "Downloading kustomize 1.2.3 from 127.0.0.1:"
+    assert after == f"Downloaded 0.0 MB to {path}"
 
 
 async def test_workers_can_download_at_the_same_time_and_log_it(mirror: Mirror) -> None:
@@ -147,7 +149,10 @@ async def test_workers_can_download_at_the_same_time_and_log_it(mirror: Mirror) 
     with capture_logs() as logs:
         (path,) = set(await asyncio.gather(*(worker.find(KUSTOMIZE) for worker in workers)))
     assert path.read_bytes() == b"pinned"
-    assert [log["event"] for log in logs] == ["program.downloading"] * 3
+    assert (
+        sorted(log["event"] for log in logs)
+        == ["program.downloaded"] * 3 + ["program.downloading"] * 3
+    )
 
 
 @pytest.mark.parametrize(

@@ -281,6 +281,17 @@ RISKS: dict[str, tuple[Edits, Edits, str]] = {
         {"k8s/x/b.yaml": BLUE, "k8s/x/kustomization.yaml": "resources: []"},
         "unknown",
     ),
+    "values beside an encrypted Secret's": (
+        CHART
+        | release("a")
+        | {
+            "clusters/prod/secret.yaml": SECRET.replace(
+                "extra: true", "ENC[AES256_GCM,data:YQ==,type:str]"
+            )
+        },
+        {"chart/values.yaml": "b: c"},
+        "unknown",
+    ),
     "another Secret": (
         OPTIONAL | release("a") | {"clusters/prod/secret.yaml": SECRET},
         release("b"),

@@ -1,6 +1,7 @@
 """`foretell drift` compares stacks with their real states, and keeps an issue on a real Gitea."""
 
 import json
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -102,8 +103,9 @@ def test_drift_is_found_reported_and_resolved(
     assert "foretell apply network --key-env FORETELL_PLAN_KEY --expect-plan" in issue["body"]
     assert "terraform_data.database" not in issue["body"].replace("\\", "")
     assert "Not checked: Web." in issue["body"]
-    for secret in (CANARY, PLAN_KEY, job.context["token"], "p2:"):
+    for secret in (CANARY, PLAN_KEY, job.context["token"]):
         assert_absent(secret, issue["body"] + process.stdout)
+    assert not re.search("p2:[0-9a-f]", issue["body"] + process.stdout)
 
     gitea.call("POST", f"{repository.path}/issues", VISITOR, title="Mine", body=issue["body"])
     assert run(["drift", "--issue", "-o", "json"]) == 0

@@ -64,6 +64,7 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
     repository: GiteaRepository, page: Page
 ) -> None:
     pull = repository.open_pull_request(paint("crimson") | {"web/secret.yaml": SECRET})
+    pull.wait_until_mergeable()
     repository.push("main", {"web/upstream.yaml": CONFIG_MAP.format("upstream", "gray")})
     repository.require_check(CHECK)
     job = repository.take_job()

@@ -464,13 +464,13 @@ async def test_a_secret_is_masked_on_the_broken_side_too(planner: Planner) -> No
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_release_that_needs_a_secret_reads_the_files_of_its_helm_chart(
+async def test_a_release_that_lacks_values_reads_the_files_of_its_helm_chart(
     planner: Planner,
 ) -> None:
     chart = manifest("HelmChart", "web", **OWN_CHART["spec"])
     spec: Any = {
         "chartRef": {"kind": "HelmChart", "name": "web"},
-        "valuesFrom": [{"kind": "Secret", "name": "db"}],
+        "valuesFrom": [{"kind": "ConfigMap", "name": "db"}],
     }
     files = CHART | {ROOT: chart + manifest("HelmRelease", "web", **spec)}
     assert "+a: edited" in get_unrendered_diff(await planner.commit(files, EDITED_CHART))

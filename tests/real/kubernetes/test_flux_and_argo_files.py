@@ -151,13 +151,6 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
             manifest("Kustomization", "x", sourceRef={**OWN_SOURCE, "name": "x"}),
             "GitRepository/default/x",
         ),
-        (
-            manifest("Secret", "x", data={"values.yaml": "ENC[AES256_GCM,data:YQ==,type:str]"})
-            + manifest(
-                "HelmRelease", "x", chart=OWN_CHART, valuesFrom=[{"kind": "Secret", "name": "x"}]
-            ),
-            "Foretell can't read it",
-        ),
     ],
     ids=lambda text: "" if "\n" in text else text,
 )

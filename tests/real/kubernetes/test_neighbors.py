@@ -81,7 +81,7 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_neighbors(
         ('keys (dict "a" 1) | first', 3, False),
         ('keys (dict "a" 1 "b" 2) | first', 3, True),
         ('keys (dict "a" 1 "b" 2) | join "\\n  "', 3, True),
-        ("and false (values .Values)", 3, False),
+        ("and false (values .Values)", 2, False),
         ('values (dict "a" 1) | first', 7, False),
     ],
 )

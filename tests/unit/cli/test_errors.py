@@ -88,7 +88,7 @@ def test_a_newcomers_mistakes_get_a_next_step(
         subprocess.run(["git", *arguments], check=True)
     assert "check the name with `git branch --all`" in run("plan", "--base", "mian")
     text = run("inventory", "discover")
-    assert (text.count("terraform (off)"), text.count("agent:terraform")) == (2, 1)
+    assert (text.count("terraform (off)"), text.count("list your stacks")) == (2, 1)
     Path("inventory.yaml").write_text("discovery: {overrides: {netwrok: {plan: {enabled: true}}}}")
     warning = "discovery.overrides.netwrok matches no deployment; did you mean 'network'?"
     assert warning in run("inventory", "discover")

@@ -1,9 +1,13 @@
 """Messages while a plan computes."""
 
+import io
+import time
+
 import pytest
 
 from foretell.cli.progress import show_progress
 from foretell.gate.planner import sum_progress
+from foretell.system.program_log import describe_activity, report_activity
 
 
 def test_each_reason_to_wait_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
@@ -14,21 +18,38 @@ def test_each_reason_to_wait_is_printed_once(capsys: pytest.CaptureFixture[str])
     assert capsys.readouterr().err == "Web is waiting: the host is away\n"
 
 
-@pytest.mark.parametrize(("seconds_per_step", "counts"), [(1, ()), (10, (60, 120, 180))])
-def test_only_a_slow_plan_prints_lines_and_its_deployments_share_them(
-    seconds_per_step: int,
-    counts: tuple[int, ...],
-    capsys: pytest.CaptureFixture[str],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    now = 0
+class Terminal(io.StringIO):
+    def isatty(self) -> bool:
+        return True
+
+
+def show_a_slow_plan(monkeypatch: pytest.MonkeyPatch) -> str:
+    terminal, now = Terminal(), 0
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("sys.stderr", terminal)
     monkeypatch.setattr("foretell.cli.progress.monotonic", lambda: now)
-    with show_progress() as shown:
-        progress = sum_progress(shown, 20)
-        for done in range(11):
-            for number in range(20):
-                progress(f"app-{number}", done, 10, "")
-            now = done * seconds_per_step
-            progress("app-0", done, 10, "")
-    lines = capsys.readouterr().err.splitlines()
-    assert lines == [f"The plan: {done} of 200 targets" for done in counts]
+    monkeypatch.setattr("foretell.cli.progress._PAUSES_SECONDS", (0.01,))
+    with show_progress() as shown, report_activity("##dns/prod"), report_activity("tofu plan"):
+        progress = sum_progress(shown, 2)
+        progress("web", 3, 4, "")
+        progress("dns", 0, 1, "")
+        now = 75
+        while "1:15" not in terminal.getvalue():
+            time.sleep(0.01)
+    return terminal.getvalue()
+
+
+def test_a_log_gets_plain_lines_while_nothing_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CI", "true")
+    output = show_a_slow_plan(monkeypatch)
+    assert "[1:15] The plan: 3 of 5 targets. Now: dns/prod, tofu plan\n" in output
+    assert "\x1b" not in output
+    assert "tofu" not in describe_activity()
+
+
+def test_a_terminal_gets_one_line_that_is_erased(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("CI", "GITHUB_ACTIONS", "TF_BUILD"):
+        monkeypatch.delenv(name, raising=False)
+    output = show_a_slow_plan(monkeypatch)
+    assert "Now: dns/prod, tofu plan" in output
+    assert output.endswith("\x1b[2K")

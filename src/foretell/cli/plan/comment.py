@@ -44,7 +44,7 @@ async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallbac
     async with open_pull_request(settings, os.environ) as client:
         job = client.job
     try:
-        async with FunctionSandbox() as sandbox:
+        async with _make_sandbox() as sandbox:
             return await plan_job(job, options, progress, settings, sandbox)
     except Exception as error:
         if isinstance(unwrap(error), ForetellError | OSError):
@@ -96,7 +96,7 @@ async def save_terraform_plans(
         (folder / "saved").touch()  # CI systems don't upload an empty folder
     except OSError as error:
         raise InvalidRequest(f"cannot write to {folder}: {error.strerror}") from error
-    async with FunctionSandbox() as sandbox:
+    async with _make_sandbox() as sandbox:
         options = replace(options, only_agent="terraform")
         report = await plan_job(read_job(os.environ), options, progress, settings, sandbox)
     saved = pluralize(len(list(folder.glob("plan-*"))), "Terraform target")
@@ -197,3 +197,8 @@ async def _choose_newest(root: Path, commits: list[str]) -> str:
     if len(set(commits)) > 1 and await find_merge_base(root, *commits) == commits[0]:
         return commits[-1]
     return commits[0] if commits else ""
+
+
+def _make_sandbox() -> FunctionSandbox:
+    """Leave half of the cores to helm and kustomize. Each child imports and parses on its own."""
+    return FunctionSandbox(max_processes=max((os.cpu_count() or 1) // 2, 1))

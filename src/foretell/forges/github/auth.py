@@ -14,9 +14,6 @@ from functools import lru_cache
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
-import jwt
-from jwt.algorithms import RSAAlgorithm
-
 from foretell.errors import Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, Response
@@ -283,6 +280,8 @@ def validate_private_keys(text: str) -> None:
 
 
 def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
+    import jwt  # slow to import, and a pipeline has a token instead
+
     claims = {"iat": now - _CLOCK_SKEW_ALLOWANCE, "exp": now + _JWT_LIFETIME, "iss": app_id}
     try:
         return jwt.encode(claims, _load_key(private_key), algorithm="RS256")
@@ -297,6 +296,8 @@ def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
 @lru_cache(maxsize=4)
 def _load_key(pem: str) -> Any:
     """Parse a private key. Cached, because parsing takes longer than signing."""
+    from jwt.algorithms import RSAAlgorithm
+
     return RSAAlgorithm(RSAAlgorithm.SHA256).prepare_key(pem)
 
 

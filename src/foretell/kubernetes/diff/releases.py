@@ -162,6 +162,8 @@ class ChartVersion:
     is_random: bool = field(default=False, compare=False)
     tells_install_from_upgrade: bool = field(default=False, compare=False)
     is_rendered_by_helm_4: bool = field(default=False, compare=False)
+    asked_apis: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    """The APIs that it asks the cluster for, or None if it may ask for any."""
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether it asks the cluster something that the `other` version doesn't."""

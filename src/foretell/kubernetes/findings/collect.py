@@ -6,11 +6,15 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.cluster import ClusterInput, Transition
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
-from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_trial
-from foretell.kubernetes.findings.validation.trial import Validation
+from foretell.kubernetes.findings.validation.selection import (
+    needs_server,
+    plan_baseline,
+    plan_trial,
+)
+from foretell.kubernetes.findings.validation.trial import Trial, Validation
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.finding import Finding, sort_findings
 from foretell.model.impact import assess_change
@@ -56,9 +60,15 @@ async def collect_findings(
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
+    trial = await isolation.run(_check_or_plan_trial, cluster)
+    if isinstance(trial, Review):
+        return trial
     cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
+    if cluster.catalog_crds:
+        trial = await isolation.run(plan_trial, cluster)
     with explain_programs("to let an API server validate the change"):
-        validation = replace(await _validate(cluster, isolation, servers), catalog_problem=problem)
+        validation = await _validate(cluster, trial, isolation, servers)
+    validation = replace(validation, catalog_problem=problem)
     review = Review()
     changes = (change for row in cluster.rows for change in row.changes)
     if validation.result and any(change.is_refused for change in changes):
@@ -67,6 +77,13 @@ async def collect_findings(
         rows = [replace(row, changes=review.correct(row.changes)) for row in cluster.rows]
         cluster = replace(cluster, rows=rows)
     return replace(review, findings=await isolation.run(run_checks, cluster, validation))
+
+
+def _check_or_plan_trial(cluster: ClusterInput) -> Review | Trial:
+    """Return the findings, or else a trial, if an API server could add one."""
+    if needs_server(Transition(cluster)):
+        return plan_trial(cluster)
+    return Review(run_checks(cluster, Validation()))
 
 
 async def _add_catalog(
@@ -83,12 +100,11 @@ async def _add_catalog(
         return cluster, error.message
 
 
-async def _validate(cluster: ClusterInput, isolation: Isolation, servers: ApiServers) -> Validation:
+async def _validate(
+    cluster: ClusterInput, trial: Trial, isolation: Isolation, servers: ApiServers
+) -> Validation:
     from foretell.kubernetes.findings.validation.session import run_trial  # slow to import
 
-    trial = await isolation.run(plan_trial, cluster)
-    if not trial.steps:
-        return Validation()
     try:
         result = await run_trial(servers, trial)
         if not any(failure.server_side or failure.pod for failure in result.failures.values()):

@@ -34,6 +34,7 @@ from foretell.kubernetes.findings.pods import POD_PATHS, list_containers, list_s
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import BUDGET
+from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.kubernetes.findings.validation.trial import (
     CLAIM,
     POD_GUARDS,
@@ -70,6 +71,7 @@ class Topic(NamedTuple):
         return bool(self.names or self.kind)
 
 
+_POLICY_TOPIC = Topic((POLICY[1],))
 _NAMESPACE_FIELDS = frozenset({"namespace", "namespaces", "matchNames"})
 _EXCLUSIVE_FIELDS = frozenset({"host", "nodePort", "healthCheckNodePort", "clusterIP"})
 _DEFINING_WORDS = {"ClusterSecretStore": "provider", "Gateway": "listeners"}
@@ -98,7 +100,9 @@ def list_topics(
             continue
         item = new or before.objects[identity]
         topics.update(_list_other_definitions(item))
-        if validates:
+        if validates and is_harmless(old, new, after):
+            topics.add(_POLICY_TOPIC)
+        elif validates:
             topics.update(_list_admission_topics(item))
         if new:
             topics.update(_list_alternatives(old, new, after))
@@ -119,7 +123,9 @@ def list_groups_without_crd(
     for identity, new in after.objects.items():
         old = before.objects.get(identity)
         is_unknown = needs_crd(identity.group_kind) and identity.group_kind not in defined
-        if is_unknown and (old is None or _list_edited_fields(old, new)):
+        if not is_unknown or is_harmless(old, new, after):
+            continue
+        if old is None or _list_edited_fields(old, new):
             groups.add(identity.group)
     return groups
 
@@ -312,7 +318,7 @@ def _list_values(item: ClusterObject, fields: frozenset[str]) -> Iterable[str]:
 def _list_admission_topics(item: ClusterObject) -> Iterator[Topic]:
     """Yield the topics of what decides whether an API server admits the object."""
     (group, kind), namespace = item.identity.group_kind, item.address.namespace
-    yield Topic() if (group, kind) in POLICIES else Topic((POLICY[1],))
+    yield Topic() if (group, kind) in POLICIES else _POLICY_TOPIC
     if namespace:
         yield Topic((namespace,), kind=NAMESPACE[1])
     if item.pod:

@@ -26,6 +26,7 @@ from foretell.kubernetes.gitops.incomparable import (
     doubt_left_out_objects,
     find_left_out_objects,
 )
+from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk import Start, walk_sources
@@ -130,6 +131,8 @@ class SourceAgent(KubernetesAgent[C]):
             if installs := _list_installs(pairs, cascade, context):
                 pairs = await _render_installs(pairs, installs, last_context)
                 cascade = await follow_cascade(pairs, self.tools.isolation)
+            if last_side.links_files:
+                pairs = await add_origins(pairs, last_context)
 
         # Say what the renders leave open.
         sides.phases.begin("compare")
@@ -211,6 +214,8 @@ class SourceAgent(KubernetesAgent[C]):
             notes.append(Doubt(Reason.REMARK, detail))
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
         render_context = self.make_context(checkout, config, context)
+        # Files are for links, and to prove that a gap is untouched. The walk narrows this down.
+        render_context.tracks_origins = links_files or bool(context.revisions)
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
     async def _find_files(self, side: ConfiguredSide[C], config: FolderConfig) -> SourceTree:

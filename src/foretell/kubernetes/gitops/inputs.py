@@ -40,10 +40,11 @@ async def find_owner_inputs(
     inspector: SourceInspector, owner: RenderedObject, candidates: Sequence[RenderedObject] = ()
 ) -> Inputs:
     """Return what the sources of an owner may read, if Foretell can't render all of them."""
-    run_isolated = inspector.finder.isolation.run
+    finder = inspector.finder
     if owner.group == "argoproj.io":
-        return await inspector.find_possible_inputs(await run_isolated(argo.list_paths, owner))
+        paths = await finder.compute(owner.text, argo.list_paths, owner)
+        return await inspector.find_possible_inputs(paths)
     in_cluster = [item for item in candidates if item.cluster == owner.cluster]
     sources = [item for item in in_cluster if "source." in item.group]
-    locations = await run_isolated(flux.list_paths, owner, sources)
+    locations = await finder.isolation.run(flux.list_paths, owner, sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))

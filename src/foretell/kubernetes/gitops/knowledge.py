@@ -19,6 +19,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath
+from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
 
@@ -55,7 +56,9 @@ class Knowledge:
         knowledge = replace(self, unresolved_variables=hidden)
         renders = pairs.renders
         if any(map(asks_for_apis, renders)):
-            knowledge = replace(knowledge, crd_apis=list(map(_list_apis, _list_known(pairs))))
+            apis = list(map(_list_apis, _list_known(pairs)))
+            if _may_ask_for_any(renders, _list_differences(self.crd_apis, apis)):
+                knowledge = replace(knowledge, crd_apis=apis)
         if any(map(may_use_clusters, list_objects(renders))):
             sides = zip(contexts, _list_known(pairs), strict=True)
             clusters = [await _find_clusters(context, objects) for context, objects in sides]
@@ -67,6 +70,28 @@ def asks_for_apis(render: Render) -> bool:
     """Return whether a chart reads the cluster's APIs, also if it then fails."""
     has_failed = any(gap.lacks_apis for gap in render.gaps)
     return has_failed or any("APIs" in chart.cluster_reads for chart in render.charts)
+
+
+def _list_differences(
+    old: Sequence[Mapping[str, Sequence[str]]], new: Sequence[Mapping[str, Sequence[str]]]
+) -> set[str]:
+    """Return the APIs that some cluster gains or loses on some side."""
+    apis = set[str]()
+    for before, after in zip(old, new, strict=True):
+        for cluster in before.keys() | after.keys():
+            apis |= set(before.get(cluster, ())) ^ set(after.get(cluster, ()))
+    return apis
+
+
+def _may_ask_for_any(renders: Sequence[Render], apis: set[str]) -> bool:
+    """Return whether one of these APIs can change a render. It's unknown what a failed one asks."""
+    for render in renders:
+        if any(gap.reason is not Reason.NOT_FETCHED for gap in render.gaps if gap.lacks_objects):
+            return True
+        for chart in render.charts:
+            if chart.asked_apis is None or not apis.isdisjoint(chart.asked_apis):
+                return True
+    return False
 
 
 def _list_known(pairs: SourcePairs) -> list[list[RenderedObject]]:
@@ -138,7 +163,7 @@ async def _read_other_secrets(context: RenderContext, path: str) -> list[ArgoClu
     try:
         if not safe_join(context.root, path).exists():
             return []
-        output = await context.render(Folder(GitPath(path)))
+        output = await replace(context, tracks_origins=False).render(Folder(GitPath(path)))
         read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
     except (AgentRejected, InvalidRequest):
         return unreadable  # the target that deploys the path reports the error

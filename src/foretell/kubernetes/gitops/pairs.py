@@ -83,7 +83,8 @@ class Render:
     `variants` are other objects that the source can deploy, which only rules get. `values` are its
     Helm values and Flux variables. `generators` has the names of Kustomize's generators.
     `variable_sources` maps a variable to the objects that hide its value. `replaced_by` is the
-    Flux Kustomization that deploys this very source, and so has its objects.
+    Flux Kustomization that deploys this very source, and so has its objects. Unless it
+    `has_origins`, its objects may lack their `file`.
     """
 
     source: ObjectSource
@@ -98,6 +99,7 @@ class Render:
     generators: tuple[str, ...] = ()
     variable_sources: Mapping[str, str] = field(default_factory=dict)
     replaced_by: str = ""
+    has_origins: bool = False
 
     @property
     def lacks_objects(self) -> bool:

@@ -15,11 +15,20 @@ from foretell.errors import (
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_gap
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
+from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap, SourceSpec
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    Folder,
+    Release,
+    RenderGap,
+    SourceSpec,
+    find_placeholders,
+)
 from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
+from foretell.system.sandbox import Isolation
 
 _BATCH_SIZE = 8
 """How many sources are rendered at the same time."""
@@ -87,10 +96,12 @@ async def add_output(
 ) -> Render:
     """Return the render with what one of its folders or charts has produced."""
     source = render.source
+    has_origins = context.tracks_origins or all(isinstance(x, Release) for x in spec.sources)
+    default_file = source.owner.file if source.owner and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
-        result = await context.tools.isolation.run(read_objects, documents, spec)
-        owned = [_add_owner(item, source, output) for item in result.objects]
+        result = await _read_objects(context.tools.isolation, documents, spec)
+        owned = [_add_owner(item, source, output, default_file) for item in result.objects]
         return replace(result, objects=owned)
 
     first = await read(output.documents)
@@ -114,15 +125,42 @@ async def add_output(
         remotes=render.remotes | output.remotes,
         generators=(*render.generators, *output.generators),
         variable_sources={**render.variable_sources, **first.variable_sources},
+        has_origins=has_origins,
     )
 
 
-def _add_owner(item: RenderedObject, source: ObjectSource, output: RenderResult) -> RenderedObject:
-    owner = source.owner
+async def _read_objects(
+    isolation: Isolation, documents: Sequence[YamlDocument], spec: DeploySpec
+) -> SourceObjects:
+    """Run `read_objects` in the sandbox. The schemas of CRDs stay here, unless it edits a CRD."""
+    if not (documents or spec.variables):
+        return SourceObjects()
+    originals, outlines = {}, []
+    for document in documents:
+        text = document.text
+        has_variables = spec.variables and ("${" in text or "$$" in text)
+        is_edited = has_variables or spec.metadata or find_placeholders(spec.placeholders, text)
+        outlines.append(document if is_edited else make_outline(document))
+        if outlines[-1] is not document:
+            originals[outlines[-1].text] = document
+    result = await isolation.run(read_objects, outlines, spec)
+    if not originals.keys() <= {item.text for item in result.objects}:
+        return await isolation.run(read_objects, documents, spec)
+    objects = []
+    for item in result.objects:
+        if (original := originals.get(item.text)) and original.value:
+            item = replace(item, text=original.text, value=dict(original.value))
+        objects.append(item)
+    return replace(result, objects=objects)
+
+
+def _add_owner(
+    item: RenderedObject, source: ObjectSource, output: RenderResult, default_file: str
+) -> RenderedObject:
     return replace(
         item,
         owners=source.owners,
-        cluster=source.cluster if owner else item.cluster,
-        file=item.file or (owner.file if owner else ""),
+        cluster=source.cluster if source.owner else item.cluster,
+        file=item.file or default_file,
         name_affixes=output.name_affixes,
     )

@@ -24,6 +24,7 @@ from foretell.kubernetes.gitops.inputs import find_owner_inputs, find_source_inp
 from foretell.kubernetes.gitops.knowledge import Knowledge, asks_for_apis
 from foretell.kubernetes.gitops.pairs import (
     ObjectSource,
+    OwnerKey,
     Render,
     SourcePair,
     SourcePairs,
@@ -45,13 +46,14 @@ from foretell.kubernetes.gitops.skipped import (
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
-from foretell.system.program_log import explain_programs
+from foretell.system.program_log import explain_programs, report_activity
 from foretell.system.reads import Changes
 from foretell.text.nested import get_field, get_map
 from foretell.text.paths import list_parents
@@ -170,12 +172,14 @@ class _Entry:
         values, gaps = (*render.values, *self.extra_values), (*render.gaps, *self.extra_gaps)
         return replace(render, values=values, gaps=gaps)
 
-    def describe(self) -> str:
+    def describe(self, parent: Inputs) -> str:
         """Name the source for the log. A name may be a secret, unless a path has it too."""
         owner = self.source.owner
         if owner is None:
             return "the target's own source"
-        is_public = any(owner.name in path for path in (owner.file, *self.inputs.paths))
+        is_public = any(
+            owner.name in path for path in (owner.file, *self.inputs.paths, *parent.paths)
+        )
         name = f"{owner.kind}/{owner.name}" if is_public else f"an owner of kind {owner.kind}"
         return f"{name} in {owner.file}" if owner.file else name
 
@@ -206,6 +210,8 @@ class _Walk:
         self._remote_neighbors = Counter[str]()
         self._skipped_neighbors = defaultdict[str, set[str]](set)
         self._shared_renders: dict[tuple[str, tuple[str, ...], str], Render] = {}
+        self._rendered_inputs: dict[tuple[str, ...], Inputs] = {}
+        self._origin_choices: dict[OwnerKey, bool] = {}
         self._own_repositories: set[FluxReference] = set()
 
     async def run(self) -> SourcePairs:
@@ -316,11 +322,15 @@ class _Walk:
                 self._mark_affected([entry.key])
 
     async def _render(self, entry: _Entry) -> Render:
-        with explain_programs(f"{entry.describe()}: {self._needed[entry.key]}"):
+        owners = entry.source.owners
+        self._rendered_inputs[owners] = entry.inputs
+        name = entry.describe(self._rendered_inputs.get(owners[:-1], Inputs()))
+        with explain_programs(f"{name}: {self._needed[entry.key]}"), report_activity(name):
             return await self._render_once(entry)
 
     async def _render_once(self, entry: _Entry) -> Render:
-        context, source = entry.side.context, entry.source
+        context = replace(entry.side.context, tracks_origins=self._tracks_origins(entry))
+        source = entry.source
         if self._renders_all or entry.key in self._affected:
             return await render_source(context, source)
         key = entry.key, source.owners, source.owner.file if source.owner else ""
@@ -329,6 +339,15 @@ class _Walk:
                 context = replace(context, finds_random_values=False)
             self._shared_renders[key] = await render_source(context, source)
         return replace(self._shared_renders[key], source=source)
+
+    def _tracks_origins(self, entry: _Entry) -> bool:
+        """Return whether a report is likely to name the files of a source's objects.
+
+        Both sides get the same answer, so that it can't make them differ.
+        """
+        may_change = self._needed[entry.key] in (_Need.AFFECTED, _Need.UNPAIRED)
+        is_likely = may_change and self._sides[-1].context.tracks_origins
+        return self._origin_choices.setdefault(entry.source.key, is_likely)
 
     async def _find_missing_objects(self) -> bool:
         """Select the sources that may define what an owner refers to, or a cluster of Argo CD.
@@ -716,7 +735,7 @@ def _find_changed_objects(
 
 
 def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[str, Any]]:
-    return [item.value for item in objects if item.cluster == cluster]
+    return [make_outline(item).value for item in objects if item.cluster == cluster]
 
 
 def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[RenderedObject]) -> bool:

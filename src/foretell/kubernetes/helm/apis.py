@@ -34,7 +34,7 @@ _BUILT_IN = (
 )
 """The stable kinds that charts deploy, and the first minor version of Kubernetes that has each."""
 _CAPABILITIES = re.compile(
-    rb'Capabilities(?!\.(?:KubeVersion|HelmVersion)\b)(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
+    rb'Capabilities(?<!\wCapabilities)(?!\.(?:KubeVersion|HelmVersion)\b)(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
 )
 
 

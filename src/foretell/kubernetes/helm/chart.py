@@ -5,6 +5,7 @@ import functools
 import gzip
 import hashlib
 import io
+import json
 import os
 import re
 import shutil
@@ -88,6 +89,7 @@ _TEMPLATE_PATTERNS = _RANDOM_PATTERNS.union(
     {_CAPABILITIES, _LOOKUP_FUNCTION, RELEASE_REVISION, _RELEASE_ACTION, _KUBE_VERSION}
 )
 _TEMPLATE_FILE = re.compile(r"(?>charts/[^/]++/)*+templates/")
+_DEFAULTS_FILE = re.compile(r"(?>charts/[^/]++/)*+values\.yaml")
 _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
 """A comment may have words such as `now` and `values`, which would look like functions."""
 _SOURCE_COMMENT = re.compile(rb"# Source: ")
@@ -344,11 +346,25 @@ def _search_file(
     if not (name.endswith(_DOCUMENTATION_SUFFIXES) or is_plain_crd):
         code = _TEMPLATE_COMMENT.sub(b"", content)
         matched.update(pattern for pattern in template_patterns if pattern.search(code))
-    # Dashboards and error messages are strings with words such as `now` and `values`.
-    if (suspects := matched & _RANDOM_PATTERNS) and is_template(name):
-        code = separate_strings(content)
+    if suspects := matched & _RANDOM_PATTERNS:
+        code = _remove_prose(name, content)
         matched -= {pattern for pattern in suspects if not pattern.search(code)}
     return matched
+
+
+def _remove_prose(name: str, content: bytes) -> bytes:
+    """Return a text in which words such as `now` and `values` are functions, as far as known."""
+    if is_template(name):
+        return separate_strings(content)  # dashboards and error messages
+    if _DEFAULTS_FILE.fullmatch(name):  # templates can't read it as a file, with its comments
+        with suppress(AgentRejected):
+            return encode_templates(_parse_yaml_map(content, name))
+    return content
+
+
+def encode_templates(values: dict[str, Any]) -> bytes:
+    """Return values as a text to search for template functions, which `tpl` can evaluate."""
+    return re.sub(rb"\\[nrt]", b" ", json.dumps(values).encode())
 
 
 def is_template(name: str) -> bool:

@@ -21,7 +21,7 @@ _ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
 
 
 def pack_with_sorted_keys(chart: Path) -> list[bytes]:
-    """Return the two copies as packed charts, without schemas. `read_chart` must have accepted it.
+    """Return the copies as packed charts, without schemas. `read_chart` must have accepted it.
 
     Return nothing if the chart has other calls with few possible results, such as `randInt`, or
     calls that can't be edited, such as those in a text for `tpl`.
@@ -33,12 +33,13 @@ def pack_with_sorted_keys(chart: Path) -> list[bytes]:
             if not is_template(name) or _has_other_calls(name, content):
                 return []
             templates[name] = content
-    copies = []
+    edits = []
     for order in _ORDERS:
         commands = {b"keys": order, b"values": b"toString | fail"}
         edited = {name: extend_calls(content, commands) for name, content in templates.items()}
-        copies.append(_pack(files | edited))
-    return copies
+        if edited not in edits:  # without a call of `keys`, one copy is enough
+            edits.append(edited)
+    return [_pack(files | edited) for edited in edits]
 
 
 def _has_other_calls(name: str, template: bytes) -> bool:

@@ -30,6 +30,7 @@ from foretell.kubernetes.helm.chart import (
     RELEASE_REVISION,
     Chart,
     check_value_count,
+    encode_templates,
     list_repeated_keys,
 )
 from foretell.kubernetes.helm.client import (
@@ -150,6 +151,7 @@ class HelmInputs:
             info.fingerprint.templates_digest,
             info.fingerprint.code_digest,
             cluster_reads=tuple(name for name, is_used in reads.items() if is_used),
+            asked_apis=self.list_asked_apis(),
             value_paths=tuple(matcher.paths),
             unread_values=tuple(matcher.unread),
             repeated_keys=repeated + self.repeated_keys,
@@ -177,12 +179,17 @@ class HelmInputs:
             self.finds_random_values,
         )
 
-    def select_asked_apis(self, apis: Sequence[str]) -> Sequence[str]:
-        """Return the APIs that the chart may ask for. The others can't change its render."""
+    def list_asked_apis(self) -> tuple[str, ...] | None:
+        """Return the APIs that the chart or its values ask for, or None if they may ask for any."""
         asked = self.chart.info.asked_apis
         if asked is None or any("Capabilities" in text for text in find_strings(self.values)):
-            return apis
-        return [api for api in apis if api in asked]
+            return None
+        return tuple(sorted(asked))
+
+    def select_asked_apis(self, apis: Sequence[str]) -> Sequence[str]:
+        """Return the APIs that the chart may ask for. The others can't change its render."""
+        asked = self.list_asked_apis()
+        return apis if asked is None else [api for api in apis if api in asked]
 
     def tells_install_from_upgrade(self) -> bool:
         """Return whether the chart or a template in its values seems to ask which of them runs."""
@@ -272,11 +279,6 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
 
 
-def _encode_templates(values: dict[str, Any]) -> bytes:
-    """Return values as a text to search for template functions, which `tpl` can evaluate."""
-    return re.sub(rb"\\[nrt]", b" ", json.dumps(values).encode())
-
-
 class HelmRenderer:
     """Runs `helm template`, with at most one process per core. `run_count` counts all runs."""
 
@@ -320,7 +322,7 @@ class HelmRenderer:
 
         If the chart may generate random values, render it again to find out which values vary.
         """
-        info, values = inputs.chart.info, _encode_templates(inputs.values)
+        info, values = inputs.chart.info, encode_templates(inputs.values)
         has_revision = inputs.is_upgrade and (
             info.reads_revision or RELEASE_REVISION.search(values)
         )
@@ -356,7 +358,7 @@ class HelmRenderer:
         self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs, revision: int
     ) -> list[str]:
         """Return enough renders to see the values that vary, without the CRDs, which can't."""
-        info, values = inputs.chart.info, _encode_templates(inputs.values)
+        info, values = inputs.chart.info, encode_templates(inputs.values)
         if info.reads_clock or CLOCK_FUNCTION.search(values):
             # Wait, so that timestamps in whole seconds differ between the renders.
             await asyncio.sleep(1)

@@ -3,7 +3,7 @@
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Set
+from collections.abc import Iterator, Sequence, Set
 
 from foretell.kubernetes.inputs import read_input
 from foretell.system.reads import Reads, list_paths_to_parents
@@ -94,16 +94,18 @@ def _add_files(reads: Reads, pattern: str, words: Set[str]) -> Iterator[str]:
         yield from reads.add_files(pattern)
         return
     folder = reads.add(posixpath.dirname(start))
-    steps = pattern.split("/")[start.count("/") :]
+    steps = [_VARIABLE.split(step) for step in pattern.split("/")[start.count("/") :]]
     for file in reads.list_files(folder) if folder is not None else ():
         names = file.removeprefix(folder or "").lstrip("/").split("/")
         if all(_may_match(step, name, words) for step, name in zip(steps, names, strict=False)):
             yield from reads.add_files(file)
 
 
-def _may_match(step: str, name: str, words: Set[str]) -> bool:
-    """Return whether a step of a path can be this name, if its variables are among the words."""
-    parts = _VARIABLE.split(step)
+def _may_match(parts: Sequence[str], name: str, words: Set[str]) -> bool:
+    """Return whether a step of a path can be this name, if its variables are among the words.
+
+    `parts` are the texts around its variables.
+    """
     if len(parts) == 2 and name.startswith(parts[0]) and name.endswith(parts[1]):
         return name.removeprefix(parts[0]).removesuffix(parts[1]) in words
-    return len(parts) > 2 or step in (name, "", ".", "..")
+    return len(parts) > 2 or (len(parts) == 1 and parts[0] in (name, "", ".", ".."))

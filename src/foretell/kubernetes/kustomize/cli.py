@@ -32,7 +32,7 @@ _ANNOTATIONS = {
 }
 _PATH_IN_ANNOTATION = re.compile(r"(?m)^([- ]*+(?:path|configuredIn): )(.+)")
 _VERSION = re.compile(r"^(?:Kustomize Version: )?v(\d+)\.(\d+)\.(\d+)", re.MULTILINE)
-_COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?files/(.+)$", re.MULTILINE)
+_COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?(file-\w++)$", re.MULTILINE)
 _QUOTED_INPUT = re.compile(r"`.*`|(?:\{|(?<=map)\[|(?<= )\[(?!noNs)).*", re.DOTALL)
 """Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
 _LOG_LINE = re.compile(r'^E\d{4} [^\]\n]++\] "command failed" err=(".*")$', re.MULTILINE)
@@ -83,8 +83,9 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
 
 
 def _write_files(folder: Path, build: KustomizeBuild) -> None:
+    for name in set(map(posixpath.dirname, build.files)):
+        (folder / name).mkdir(parents=True, exist_ok=True)
     for name, content in build.files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_bytes(content)
 
 
@@ -100,8 +101,6 @@ def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
 
 def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
     """Parse kustomize's output, and take each object's file from its origin annotation."""
-    # Accept only files of this build, because a patch can forge the annotation.
-    files = {path.partition("/files/")[2] for path in build.files}
     documents = []
     for value in parse_objects(text, "the output of kustomize"):
         annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
@@ -113,7 +112,7 @@ def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
         metadata = {**value["metadata"], "annotations": annotations}
         if not annotations:
             del metadata["annotations"]
-        file = origin[1] if origin and origin[1] in files else ""
+        file = build.file_names.get(origin[1], "") if origin else ""
         documents.append(YamlDocument.from_object({**value, "metadata": metadata}, file))
     return tuple(documents)
 
@@ -142,10 +141,12 @@ def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
+    copy = rf"(?:(?:{re.escape(str(folder))}|\.\.)/k\d++/)?((?:file|remote)-[0-9a-f]{{32}})"
+    text = re.sub(copy, lambda match: build.file_names.get(match[1], match[1]), text)
     for number, repo_path in reversed(list(enumerate(build.folders))):
         for temp_path in (f"{folder}/k{number}", f"../k{number}"):
-            text = text.replace(f"{temp_path}/files/", "").replace(temp_path, repo_path)
+            text = text.replace(temp_path, repo_path)
     secrets = Secrets()
     for content in build.files.values():
         collect_secrets(content.decode("utf-8", "replace"), secrets)
-    return tail(secrets.mask_text(re.sub(r"(?<=[ '\"])files/", "", text)), 1500)
+    return tail(secrets.mask_text(text), 1500)

@@ -5,10 +5,13 @@ Foretell runs it on copies: each kustomization is copied into a numbered folder,
 references is rewritten to point to a copy. See docs/adr/0019-run-kustomize-on-a-validated-copy.md.
 """
 
+import os
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +19,7 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
+from foretell.kubernetes.kustomize.owner_patches import OwnerPatches, find_owner_patches
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
@@ -36,6 +40,7 @@ from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump, load_plain_documents
 
 ROOT_FOLDER = "k0"
+ROOT_FILE = f"{ROOT_FOLDER}/kustomization.yaml"
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
@@ -80,6 +85,9 @@ class KustomizeBuild:
     annotations: list[str] = field(default_factory=list)
     copies_fields: bool = False
     """Whether it may copy a field from one object to another, as `replacements` do."""
+    file_names: dict[str, str] = field(default_factory=dict)
+    """The path in its repository of each copy that is named `file-…` or `remote-…`."""
+    owner_patches: OwnerPatches | None = None
 
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderGap]
@@ -92,11 +100,19 @@ class _NeedsFetch(Exception):
 
 
 def prepare_folder(
-    root: Path, folder: Folder, fetched: FetchedRemotes, reads: Reads | None = None
+    root: Path,
+    folder: Folder,
+    fetched: FetchedRemotes,
+    reads: Reads | None = None,
+    *,
+    tracks_origins: bool = False,
 ) -> KustomizeBuild | RenderResult | Remote:
     """Return the input for kustomize, or the manifests if they don't need it.
 
     If a remote base or file isn't in `fetched`, return it. The caller fetches it and calls again.
+    With `tracks_origins`, kustomize tells the file of each object, which makes each patch slower.
+    With `reads`, it only records the inputs and lists the charts. Such a build can't be run,
+    because a base that an earlier call has recorded isn't read again.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
     if folder.location.artifact:
@@ -120,16 +136,19 @@ def prepare_folder(
     kustomization = apply_overrides(kustomization, folder, reader, path)
     _reject_empty(kustomization, reader, path)
     try:
-        _copy_with_origins(
+        _copy_outermost(
             _KustomizationCopier(build, reader, folder.location, (path,), fetched),
             kustomization,
             build,
+            ["originAnnotations"] if tracks_origins else [],
         )
     except _NeedsFetch as error:
         return error.remote
     for file, release in build.charts.items():
         capabilities = {**release.capabilities, **folder.capabilities}
         build.charts[file] = replace(release, capabilities=capabilities)
+    if not (reads or build.copies_fields or build.annotations):
+        build.owner_patches = find_owner_patches(folder, build.files[ROOT_FILE])
     return build
 
 
@@ -157,15 +176,18 @@ def _reject_empty(kustomization: Fields, reader: RepositoryReader, folder: Path)
         )
 
 
-def _copy_with_origins(
-    copier: "_KustomizationCopier", kustomization: Fields, build: KustomizeBuild
+def _copy_outermost(
+    copier: "_KustomizationCopier",
+    kustomization: Fields,
+    build: KustomizeBuild,
+    own_options: Sequence[str],
 ) -> None:
-    """Copy the outermost kustomization, and make kustomize annotate each object with its file.
+    """Copy the outermost kustomization, and add Foretell's options to its `buildMetadata`.
 
     Record a gap if its own `buildMetadata` asks for annotations whose paths can't be restored.
     """
     options = kustomization.get_strs("buildMetadata")
-    metadata = {"buildMetadata": sorted({"originAnnotations", *options})}
+    metadata = {"buildMetadata": sorted({*own_options, *options})}
     copier.copy(replace(kustomization, value={**kustomization.value, **metadata}))
     build.annotations = [option for option in options if option.endswith("Annotations")]
     if build.annotations and (build.charts or build.files.keys() - build.origins.keys()):
@@ -188,7 +210,7 @@ def prepare_post_renderer(release: Release) -> KustomizeBuild:
     }
     source = replace(release, post_renderers=tuple(earlier), goes_through_kustomize=True)
     return KustomizeBuild(
-        files={f"{ROOT_FOLDER}/kustomization.yaml": dump(kustomization).encode()},
+        files={ROOT_FILE: dump(kustomization).encode()},
         charts={f"{ROOT_FOLDER}/release.yaml": source},
         folders=["the post-renderer"],
     )
@@ -301,9 +323,11 @@ class _KustomizationCopier:
             self._reader.consume_quota(len(content))
             return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
         path = self._resolve_local(reference)
-        # Reports link a change to its source file only if the file's copy is in `files/`.
-        folder = "remote" if self._is_remote else "files"
-        name = f"{folder}/{self._reader.relative_path(path)}"
+        original = self._reader.relative_path(path)
+        # The copies lie side by side, because making their folders can take longer than the build.
+        prefix = "remote" if self._is_remote else "file"
+        name = f"{prefix}-{sha256(os.fsencode(original)).hexdigest()[:32]}"
+        self._build.file_names[name] = original
         return self._add_file(name, self._reader.read(path), path)
 
     def copy_generator_file(self, entry: str) -> str:
@@ -344,6 +368,21 @@ class _KustomizationCopier:
             )
         else:
             reader, location, path = self._reader, self._location, self._resolve_local(reference)
+        if reader.reads and reader is self._reader and not self._fetched:
+            key = "base", path, location.artifact
+            reader.reads.add_once(key, partial(self._record_base, path))
+            return reference
+        return self._copy_base(reader, location, path)
+
+    def _record_base(self, path: Path, reads: Reads) -> bool:
+        """Record a base's inputs. Return whether they're all that its other overlays need."""
+        settings, chart_count = self._location.artifact, len(self._build.charts)
+        artifact = ArtifactFiles(settings, reads) if settings else None
+        reader = replace(self._reader, reads=reads, artifact=artifact)
+        self._copy_base(reader, self._location, path)
+        return len(self._build.charts) == chart_count
+
+    def _copy_base(self, reader: RepositoryReader, location: GitPath, path: Path) -> str:
         copier = _KustomizationCopier(
             self._build, reader, location, (*self._include_stack, path), self._fetched
         )

@@ -8,7 +8,8 @@ from foretell.engine.agent.errors import RendererError
 from foretell.errors import ForetellError, NotRenderable
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
-from foretell.kubernetes.kustomize.kustomization import KustomizeBuild, prepare_folder
+from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_folder
+from foretell.kubernetes.kustomize.owner_patches import without_inline_patches
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
 from foretell.kubernetes.sources.rendering import (
@@ -22,6 +23,7 @@ from foretell.kubernetes.sources.rendering import (
 from foretell.kubernetes.sources.specs import Folder, GapScope, Release, RenderGap
 from foretell.model.digest import digest
 from foretell.reasons import Reason
+from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
 
 
@@ -35,6 +37,7 @@ class FolderRenderer(Renderer[Folder]):
             inputs = Inputs(has_remote_files=True)
             inputs |= await inspector.find_possible_inputs([source.location])
             return add_ignore_files(inputs) if source.location.artifact else inputs
+        source = without_inline_patches(source)
         remotes: list[tuple[Remote, bool]] = []
         while True:
             inputs, result = await inspector.record(_add_folder, source, remotes)
@@ -55,7 +58,9 @@ class FolderRenderer(Renderer[Folder]):
         root = await context.check_out(source.location)
         fetched: dict[Remote, Path | bytes | RenderGap] = {}
         while len(fetched) <= MAX_REMOTES:
-            match await context.tools.isolation.run(prepare_folder, root, source, fetched):
+            match await context.tools.isolation.run(
+                prepare_folder, root, source, fetched, tracks_origins=context.tracks_origins
+            ):
                 case RenderResult() as output:
                     return output
                 case KustomizeBuild() as build:
@@ -163,6 +168,27 @@ async def _run_kustomize(
             build_with_charts = replace(build, files=files)
             return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
 
-    key = digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
-    output = await context.tools.cache.get_or_create(key, run)
+    cache = context.tools.cache
+    if known := _find_unpatched_output(cache, build, files):
+        output = known
+    else:
+        output = await cache.get_or_create(_make_key(build, files), run)
     return replace(output, documents=(*skipped, *output.documents))
+
+
+def _make_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
+    return digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
+
+
+def _find_unpatched_output(
+    cache: MemoryCache, build: KustomizeBuild, files: Mapping[str, bytes]
+) -> RenderResult | None:
+    """Return the output of an earlier build that lacks only patches which select nothing."""
+    if not (patches := build.owner_patches):
+        return None
+    output: RenderResult | None = cache.find(
+        _make_key(build, {**files, ROOT_FILE: patches.unpatched})
+    )
+    if output is None or output.gaps or patches.select_any(output.documents):
+        return None
+    return output

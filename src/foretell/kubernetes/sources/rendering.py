@@ -169,6 +169,8 @@ class RenderContext:
     """Whether other branches and tags of the planned repository are read from `root` too."""
     finds_random_values: bool = True
     """Whether a chart that may be random is rendered again. Only a diff or a rule needs that."""
+    tracks_origins: bool = False
+    """Whether kustomize tells the file of each object. Only a change in a report needs that."""
     base: Source | None = None
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_apis: tuple[str, ...] | None = ()
@@ -200,6 +202,7 @@ class RenderContext:
             self.settings_key,
             encode((str(self.root), self.compare, source, self.cluster_apis)),
             self.finds_random_values,
+            self.tracks_origins and not isinstance(source, Release),
             self.own_chart and (self.own_chart.url.user, self.own_chart.url.password),
         )
 

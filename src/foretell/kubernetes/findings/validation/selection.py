@@ -24,6 +24,7 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
+from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
 from foretell.kubernetes.findings.validation.trial import (
     CLAIM,
@@ -139,6 +140,12 @@ def list_baseline(cluster: Transition, result: TrialResult) -> list[ClusterObjec
             peers.sort(key=lambda peer: peer.identity.namespace != new.identity.namespace)
             items += [*filter(None, [old]), *islice(peers, _MAX_PEERS)]
     return [item for item in dict.fromkeys(items) if not is_encrypted(item)]
+
+
+def needs_server(cluster: Transition) -> bool:
+    """Return whether an API server could refuse a part of the change."""
+    candidates = list_candidates(cluster)
+    return not all(is_harmless(item.before, item.after, cluster.after) for item in candidates)
 
 
 def plan_trial(cluster_input: ClusterInput) -> Trial:

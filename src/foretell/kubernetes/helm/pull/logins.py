@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.system.download import TlsFiles
+from foretell.system.network import TlsFiles
 from foretell.system.process import Limits, ProcessError, run
 from foretell.system.tree import join_without_links, list_entries
 from foretell.text.nested import get_map, get_maps

@@ -1,0 +1,40 @@
+"""Leave out the schemas of CRDs, for the steps that don't read them.
+
+They're most of the bytes of a large render, and a step in the sandbox gets a copy of its input.
+"""
+
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any, TypeVar
+
+import msgspec
+
+from foretell.kubernetes.diff.identity import CRD, read_group_kind
+from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
+from foretell.text.nested import get_map
+from foretell.text.yaml import dump
+
+T = TypeVar("T", YamlDocument, RenderedObject)
+_MIN_CHARACTERS = 10_000
+
+
+def make_outline(item: T) -> T:
+    """Return a large CRD with a digest in place of each schema, and any other object as it is.
+
+    Two outlines are equal only if their objects are.
+    """
+    if not item.value or len(item.text) < _MIN_CHARACTERS:
+        return item
+    value = dict(item.value)
+    spec = get_map(value, "spec")
+    if read_group_kind(value) != CRD or not isinstance(spec.get("versions"), list):
+        return item
+    value["spec"] = {**spec, "versions": list(map(_replace_schema, spec["versions"]))}
+    return replace(item, text=dump(value), value=value)
+
+
+def _replace_schema(version: Any) -> Any:
+    if not (isinstance(version, dict) and "schema" in version):
+        return version
+    content = msgspec.json.encode(version["schema"], order="sorted")
+    return {**version, "schema": {"sha256": sha256(content).hexdigest()}}

@@ -1,0 +1,205 @@
+"""No program runs for nothing, and the report is the same as if it had."""
+
+import json
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.kustomize import renderer
+from foretell.kubernetes.kustomize.cli import run_kustomize
+from foretell.kubernetes.kustomize.kustomization import ROOT_FILE
+from foretell.system import process, sandbox
+from foretell.system.api_server import CannotStart
+from tests.ci_jobs import Edits
+from tests.everyday.plans import Run, Shop
+from tests.real.cli.test_answers import BLUE, CHART, MANIFEST, OVERLAY, RED, TEMPLATE, write_object
+
+SETTINGS = "apps/web/prod/kustomization.yaml"
+FIELDS = {f"field{n}": {"type": "string", "description": f"{n:0400}"} for n in range(1000)}
+SCHEMA = {"openAPIV3Schema": {"type": "object", "properties": FIELDS}}
+CRD_SPEC = {
+    "group": "example.com",
+    "names": {"kind": "Queue", "plural": "queues"},
+    "scope": "Namespaced",
+    "versions": [{"name": "v1", "served": True, "storage": True, "schema": SCHEMA}],
+}
+CRD = json.dumps(
+    {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "queues.example.com"},
+        "spec": CRD_SPEC,
+    }
+)
+
+
+@dataclass
+class Work:
+    """The runs of each program, the builds as (folder, tracks origins), and each step's input."""
+
+    programs: Counter[str] = field(default_factory=Counter)
+    builds: Counter[tuple[str, bool]] = field(default_factory=Counter)
+    large_steps: Counter[str] = field(default_factory=Counter)
+
+
+@pytest.fixture
+def work(monkeypatch: pytest.MonkeyPatch) -> Work:
+    work, send = Work(), sandbox.Sandbox._send_request
+
+    async def build(tools: Any, build: Any, timeout: Any) -> Any:
+        work.builds[build.folders[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
+        return await run_kustomize(tools, build, timeout)
+
+    async def send_request(self: Any, request: bytes, name: str, timeout: Any = None) -> bytes:
+        if len(request) > len(CRD):
+            work.large_steps[name.split("'")[1]] += 1
+        return await send(self, request, name, timeout)
+
+    monkeypatch.setattr(process, "log_program", lambda name, _: work.programs.update([name]))
+    monkeypatch.setattr(renderer, "run_kustomize", build)
+    monkeypatch.setattr(sandbox.Sandbox, "_send_request", send_request)
+    return work
+
+
+def write_owner(name: str, path: str, **fields: object) -> str:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    spec = {"interval": "1h", "prune": True, "path": path, "sourceRef": source, **fields}
+    return write_object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec, name)
+
+
+def make_cluster(kind: str = "HelmRelease", body: str = "spec: {interval: 5m}") -> dict[str, str]:
+    """Flux deploys the cluster's own folder, with a patch for each object of this kind."""
+    patch = f"apiVersion: v1\nkind: {kind}\nmetadata: {{name: any}}\n{body}"
+    patches = [{"patch": patch, "target": {"kind": kind}}]
+    return OVERLAY | {
+        "clusters/prod/kustomization.yaml": "resources: [own.yaml, web.yaml, c.yaml]",
+        "clusters/prod/own.yaml": write_owner("own", "clusters/prod", patches=patches),
+        "clusters/prod/web.yaml": write_owner("web", "apps/web/prod", targetNamespace="shop"),
+        "clusters/prod/c.yaml": RED.replace("name: web", "name: c, namespace: default"),
+    }
+
+
+async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+    shop.propose(files, edits)
+    return await shop.plan_on_laptop("--no-validate")
+
+
+async def test_an_unchanged_root_is_built_once_without_origins(shop: Shop, work: Work) -> None:
+    result = await plan(shop, make_cluster(), {MANIFEST: BLUE})
+    assert [change["file"] for change in result.changes] == [MANIFEST]
+    assert work.builds == {("clusters/prod", False): 1, ("apps/web/prod", True): 2}
+
+
+async def test_an_object_without_a_file_still_gets_that_of_its_owner(shop: Shop) -> None:
+    settings = "resources: [a.yaml]\nconfigMapGenerator: [{name: new}]"
+    result = await plan(shop, make_cluster(), {SETTINGS: settings})
+    assert [change["file"] for change in result.changes] == ["clusters/prod/web.yaml"]
+
+
+async def test_a_patch_that_selects_an_object_is_applied(shop: Shop) -> None:
+    result = await plan(shop, make_cluster(), make_cluster("ConfigMap", "data: {color: blue}"))
+    assert "c" in [change["name"] for change in result.changes]
+
+
+async def test_a_broken_patch_fails_although_it_selects_nothing(shop: Shop) -> None:
+    assert (await plan(shop, make_cluster(), make_cluster(body="spec: {"))).risk == "blocked"
+
+
+@pytest.mark.parametrize(
+    ("files", "runs"),
+    [
+        ({"chart/values.yaml": "# {{ .a } has the values of\na: b"}, 2),
+        ({"chart/values.yaml": "a: |\n  # {{ values .b }}"}, 12),
+        ({"chart/templates/b.yaml": "{{ if .Values.a }}{{ values .Values.a }}{{ end }}"}, 4),
+    ],
+)
+async def test_only_a_function_makes_helm_run_again(
+    shop: Shop, work: Work, files: dict[str, str], runs: int
+) -> None:
+    assert (await plan(shop, CHART | files, {TEMPLATE: BLUE})).changes
+    assert work.programs["helm template"] == runs
+
+
+@pytest.mark.parametrize(("api", "walks"), [("other.test/v1", 1), ("example.com/v1", 2)])
+async def test_large_crds_cross_the_sandbox_only_to_be_parsed_and_compared(
+    shop: Shop, work: Work, api: str, walks: int
+) -> None:
+    question = f'# requiredDropCapabilities {{{{ .Capabilities.APIVersions.Has "{api}" }}}}'
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    chart = {"chart": "chart", "reconcileStrategy": "Revision", "sourceRef": source}
+    spec = {"interval": "1h", "chart": {"spec": chart}}
+    files = CHART | {
+        "chart/crds/queue.yaml": CRD,
+        "chart/templates/b.yaml": question,
+        "clusters/prod/web.yaml": write_object("helm.toolkit.fluxcd.io/v2", "HelmRelease", spec),
+    }
+    result = await shop.plan_pull_request(shop.propose(files, {TEMPLATE: BLUE}), "--no-validate")
+    assert len(result.changes) == 1
+    assert work.programs["helm template"] == 2 * walks
+    assert work.large_steps["read release output"] == 2 * walks
+    assert not work.large_steps.keys() & {"read objects", "follow", "list topics"}
+
+
+async def test_an_edit_of_a_large_schema_is_shown(shop: Shop) -> None:
+    edits = {MANIFEST: CRD.replace("field999", "renamed")}
+    assert "renamed" in (await plan(shop, OVERLAY | {MANIFEST: CRD}, edits)).text
+
+
+async def test_a_shared_base_is_read_once_to_find_the_inputs(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = {
+        f"db/{name}/kustomization.yaml": "resources: [../base]" for name in ("dev", "qa", "prod")
+    }
+    files |= {"db/base/kustomization.yaml": "resources: [db.yaml]", "db/base/db.yaml": RED}
+    names, read_bytes = list[str](), Path.read_bytes
+
+    def read(path: Path) -> bytes:
+        names.append(path.name)
+        return read_bytes(path)
+
+    monkeypatch.setattr(Path, "read_bytes", read)
+    # Unlike threads, the sandbox's one child takes the steps in turn.
+    monkeypatch.setattr(sandbox.ThreadIsolation, "run", run_in_turn)
+    assert (await plan(shop, OVERLAY | files, {MANIFEST: BLUE})).changes
+    assert names.count("db.yaml") == 1
+
+
+async def run_in_turn(_: object, function: Any, *args: Any, **kwargs: Any) -> Any:
+    return function(*args, **kwargs)
+
+
+POLICY = write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", {})
+
+
+@pytest.mark.parametrize(
+    ("kind", "edit", "others", "starts"),
+    [
+        ("apps/v1/Deployment", ("web:1", "web:2"), {}, False),
+        ("apps/v1/Deployment", ("web:1", "web:2 "), {}, True),
+        ("apps/v1/Deployment", ("web:1", ""), {}, True),
+        ("apps/v1/Deployment", ("main", "Main"), {}, True),
+        ("apps/v1/Deployment", ("web:1", "web:2"), {"clusters/prod/c.yaml": POLICY}, True),
+        ("batch/v1/Job", ("web:1", "web:2"), {}, True),
+    ],
+)
+async def test_the_api_server_starts_only_if_it_could_refuse_something(
+    shop: Shop, kind: str, edit: tuple[str, str], others: dict[str, str], starts: bool
+) -> None:
+    shop.monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    trials = []
+
+    async def run_trial(_: object, trial: object) -> None:
+        trials.append(trial)
+        raise CannotStart("it isn't installed")
+
+    shop.monkeypatch.setattr("foretell.kubernetes.findings.validation.session.run_trial", run_trial)
+    api, _, name = kind.rpartition("/")
+    pod = {"containers": [{"name": "main", "image": "web:1"}]}
+    text = write_object(api, name, {"template": {"spec": pod}})
+    shop.propose(make_cluster() | others | {MANIFEST: text}, {MANIFEST: text.replace(*edit)})
+    assert (await shop.plan_on_laptop()).changes
+    assert bool(trials) == starts
