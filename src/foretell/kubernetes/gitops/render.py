@@ -144,7 +144,8 @@ async def _read_objects(
         if outlines[-1] is not document:
             originals[outlines[-1].text] = document
     result = await isolation.run(read_objects, outlines, spec)
-    if not originals.keys() <= {item.text for item in result.objects}:
+    returned = [item.text for item in result.objects if item.text in originals]
+    if sorted(returned) != sorted(originals):  # an outline was edited, or an object imitates one
         return await isolation.run(read_objects, documents, spec)
     objects = []
     for item in result.objects:
