@@ -239,7 +239,7 @@ async def test_changes_next_to_a_remote_base_are_shown(planner: Planner) -> None
 
 async def test_a_patch_cannot_choose_the_file_of_a_change(planner: Planner) -> None:
     edits = extend_overlay(
-        "commonAnnotations: {a: b, config.kubernetes.io/origin: 'path: files//etc/x'}"
+        "commonAnnotations: {a: b, config.kubernetes.io/origin: 'path: file-0123'}"
     )
     (change,) = (await planner.kustomize(OVERLAY, edits)).results[0].resources
     assert change.file == ""

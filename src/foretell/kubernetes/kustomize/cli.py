@@ -112,6 +112,7 @@ def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
         metadata = {**value["metadata"], "annotations": annotations}
         if not annotations:
             del metadata["annotations"]
+        # Accept only files of this build, because a patch can forge the annotation.
         file = build.file_names.get(origin[1], "") if origin else ""
         documents.append(YamlDocument.from_object({**value, "metadata": metadata}, file))
     return tuple(documents)
