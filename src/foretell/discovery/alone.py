@@ -25,7 +25,7 @@ from foretell.model.names import TargetNames, is_collection
 from foretell.model.result import SourceUse
 from foretell.model.rollup import ASSUMED
 from foretell.reasons import Reason
-from foretell.text.paths import matches_any
+from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
 
 _MAX_TARGETS = 200

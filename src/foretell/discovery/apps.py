@@ -24,7 +24,8 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.kubernetes.helm.render import merge_values
 from foretell.model.secret_reference import find_secret_references
-from foretell.text.paths import join, list_parents, matches_any
+from foretell.text.globs import has_wildcard, matches_any
+from foretell.text.paths import join, list_parents
 
 
 class AppList:
@@ -37,7 +38,7 @@ class AppList:
         self.deployed: dict[str, AppPathModel] = {}
         self.unused_patterns: list[str] = []
         # A path's own line wins over a glob, wherever it stands.
-        for pattern in sorted(lines, key=lambda pattern: "*" not in pattern):
+        for pattern in sorted(lines, key=lambda pattern: not has_wildcard(pattern)):
             paths, line = self._find_sources(pattern), lines[pattern]
             for path in paths:
                 self.deployed[path] = line
@@ -49,11 +50,11 @@ class AppList:
     def _find_sources(self, pattern: str) -> list[str]:
         """Return the paths of a line. A helmfile's folder stands for that helmfile."""
         layout, sources = self._layout, []
-        for path in layout.files.find(pattern):
+        for path in sorted(layout.files.expand([pattern])):
             helmfiles = [root for root in layout.helmfiles.roots if posixpath.dirname(root) == path]
             if helmfiles and not layout.is_package(path):
                 sources += helmfiles
-            elif "*" not in pattern or self._is_source(path):
+            elif not has_wildcard(pattern) or self._is_source(path):
                 sources.append(path)
         return sources
 

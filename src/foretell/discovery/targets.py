@@ -40,8 +40,9 @@ from foretell.inventory.load.schema import AppListModel, DiscoveryModel, StackLi
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.model.names import TargetNames
+from foretell.text.globs import matches_any
 from foretell.text.nested import get_field
-from foretell.text.paths import list_parents, matches_any
+from foretell.text.paths import list_parents
 from foretell.text.yaml.reading import load_documents
 
 
@@ -136,7 +137,7 @@ class _TargetBuilder:
         layout, files, settings = self._layout, self._files, self._settings
         roots = set(filterfalse(self._is_left_out, all_roots.paths))
         manifests = (roots & files.files).difference(layout.programs)
-        included = {path for pattern in settings.include for path in files.find(pattern)}
+        included = files.expand(settings.include)
         included = {path for path in included if not self._has_only_stacks(path, stacks)}
         guessed = filterfalse(self._is_in_declared_folder, manifests - included)
         targets = list(self._build_manifests(sorted(guessed), all_roots))
@@ -443,9 +444,9 @@ def _share_cluster_secrets(
     }
     hubs, secrets = set(), set()
     for target in targets:
-        excluded = [f"{target.path}/{pattern}" for pattern in target.exclude]
+        excluded = {f"{glob.escape(target.path)}/{pattern}" for pattern in target.exclude}
         reach = graph.find_reach(target.path).paths & (generators | layout.cluster_secrets)
-        files = {file for file in reach if not matches_any(file, excluded)}
+        files = {file for file in reach if not is_within(glob.escape(file), excluded)}
         if files & generators:
             hubs.add((target.path, target.environment))
         elif target.tool is Tool.KUSTOMIZE and files & graph.list_parts(target.path):
@@ -477,7 +478,7 @@ def _mark_ownerless(
         for file in graph.layout.gitops_objects
     ):
         return list(targets)
-    included = {path for pattern in settings.include for path in files.find(pattern)}
+    included = files.expand(settings.include)
 
     def lacks_owner(target: DiscoveredTarget) -> bool:
         is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included

@@ -42,7 +42,7 @@ from foretell.model.summary import PlanReport, summarize
 from foretell.reasons import Reason
 from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import is_blocked
-from foretell.text.paths import matches_any
+from foretell.text.globs import matches_any
 
 _MAX_SINGLE_FILES = 3
 _UNDEPLOYED = "according to the inventory, nothing deploys it"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from foretell.model.commit import ChangedFile
 from foretell.model.inventory import Policy
-from foretell.text.paths import matches_any
+from foretell.text.globs import matches_any
 
 
 def mark_blocking_files(

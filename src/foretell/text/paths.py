@@ -1,8 +1,7 @@
 """Paths in a repository, relative to its top folder, which is the empty string."""
 
 import posixpath
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import Callable, Iterable, Iterator
 
 
 def list_parents(path: str) -> Iterator[str]:
@@ -16,15 +15,6 @@ def join(*parts: str) -> str:
     """Join and normalize a path."""
     path = posixpath.normpath(posixpath.join(*parts))
     return "" if path == "." else path
-
-
-def matches_any(path: str, patterns: Sequence[str]) -> bool:
-    """Return whether one of a user's globs matches the path, or a folder that contains it."""
-    return any(
-        fnmatchcase(candidate, join(pattern))
-        for pattern in patterns
-        for candidate in (path, *list_parents(path))
-    )
 
 
 def find_reachable(start: str, list_next: Callable[[str], Iterable[str]]) -> set[str]:

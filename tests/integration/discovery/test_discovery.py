@@ -632,3 +632,11 @@ def test_yaml_files_can_be_written_as_json(discover: Discover) -> None:
 
     files = {"web/web.yaml": to_json(DEPLOYMENT), "live/root.yaml": to_json(flux("root", "base"))}
     assert list_paths(discover(files | {"base/web.yaml": DEPLOYMENT})) == ["live", "web"]
+
+
+@pytest.mark.parametrize("setting", ["exclude: [PATTERN]", "apps: {paths: {PATTERN: []}}"])
+def test_a_star_does_not_leave_out_deeper_directories(discover: Discover, setting: str) -> None:
+    files = dict.fromkeys(("apps/load-test/a.yaml", "apps/prod/speed-test/a.yaml"), DEPLOYMENT)
+    files["inventory.yaml"] = f"discovery: {{{setting.replace('PATTERN', 'apps/*-test')}}}"
+
+    assert list_paths(discover(files)) == ["apps/prod/speed-test"]

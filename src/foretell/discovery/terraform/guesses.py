@@ -13,7 +13,7 @@ from foretell.discovery.terraform.folders import StackFolders, is_automatic
 from foretell.discovery.terraform.variants import STATE_KEYS, StackVariant
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
-from foretell.text.paths import matches_any
+from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
 
 

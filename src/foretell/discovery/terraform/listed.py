@@ -20,6 +20,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.model.context import merge_config
 from foretell.model.secret_reference import find_secret_references
+from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names
 
@@ -46,9 +47,9 @@ class StackList:
         self.unused_patterns: list[str] = []
         # A folder's own line wins over a glob, wherever it stands.
         lines = model.folders or {}
-        for pattern in sorted(lines, key=lambda pattern: "*" not in pattern):
-            matches = folders.files.find(pattern.strip("/"))
-            if "*" in pattern:
+        for pattern in sorted(lines, key=lambda pattern: not has_wildcard(pattern)):
+            matches = sorted(folders.files.expand([pattern]))
+            if has_wildcard(pattern):
                 matches = [folder for folder in matches if folder in folders.usual]
             matches = [folder for folder in matches if folders.list_revisions(folder)]
             self.entries |= dict.fromkeys(matches, lines[pattern])

@@ -22,7 +22,8 @@ from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
-from foretell.text.paths import list_parents, matches_any
+from foretell.text.globs import matches_any
+from foretell.text.paths import list_parents
 from foretell.text.stages import rank_stage
 from foretell.text.wording import join_names
 
@@ -47,7 +48,7 @@ class RepositoryStackFinder:
     @cached_property
     def included(self) -> set[str]:
         """The Terraform folders that `discovery.include` names, or that are in such a folder."""
-        named = {path for pattern in self._settings.include for path in self._files.find(pattern)}
+        named = self._files.expand(self._settings.include)
         folders = {folder for folder in named if self.folders.list_revisions(folder)}
         for folder in self.folders.unusual if named else ():
             if not named.isdisjoint(list_parents(folder)):

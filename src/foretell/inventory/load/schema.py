@@ -22,6 +22,7 @@ from foretell.inventory.validation import STRICT, Duration, format_duration, sug
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
+from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -42,6 +43,18 @@ def _check_name(value: str) -> str:
     return value
 
 
+def _check_path_pattern(value: str) -> str:
+    try:
+        compile_path_pattern(value)
+    except ValueError as error:
+        raise PydanticCustomError(
+            "path_pattern",
+            "expected a path pattern such as apps/*/test ({problem})",
+            {"problem": str(error)},
+        ) from error
+    return value
+
+
 def _check_glob(value: str) -> str:
     if not value.strip("*? \t"):
         raise PydanticCustomError(
@@ -52,6 +65,7 @@ def _check_glob(value: str) -> str:
 
 Slug = Annotated[str, AfterValidator(_check_slug)]
 Name = Annotated[str, AfterValidator(_check_name)]
+PathPattern = Annotated[Name, AfterValidator(_check_path_pattern)]
 Glob = Annotated[str, AfterValidator(_check_glob)]
 JsonMap = dict[str, Any]
 
@@ -259,7 +273,7 @@ class PolicyModel(StrictModel):
     """Who can override a denial."""
     on_incomplete: Literal["block", "warn"] = "block"
     """What happens if a mandatory rule can't see all of a change."""
-    undeployed_paths: list[Name] = []
+    undeployed_paths: list[PathPattern] = []
     """Globs for files that no plan has to cover."""
     rules: list[PolicyRuleModel] = []
     """The rules that judge each change."""
@@ -345,7 +359,7 @@ class StackListModel(StackOptionsModel):
     """Whether to plan the stacks. `foretell init` writes `false`, because a plan runs code."""
     env: list[str | JsonMap] = []
     """The environment variables that Terraform gets, as in the config of the agent `terraform`."""
-    folders: dict[Name, StackFolder] | None
+    folders: dict[PathPattern, StackFolder] | None
     """By folder or glob: a list of environments, or a map with `environments` and these options."""
 
 
@@ -393,7 +407,7 @@ AppPath = Annotated[
 class AppListModel(AppOptionsModel):
     """What some paths of the repository are, and the options that all of them share."""
 
-    paths: dict[Name, AppPath] | None
+    paths: dict[PathPattern, AppPath] | None
     """By path or glob: a list of environments, or a map with `environments` and these options."""
 
 
@@ -412,9 +426,9 @@ class DiscoveryModel(StrictModel):
     """The clusters that Argo CD knows, for ApplicationSets."""
     plugins: dict[str, Any] = {}
     """The tool that each plug-in of Argo CD stands for."""
-    include: list[Name] = []
+    include: list[PathPattern] = []
     """Globs for charts and folders to plan, although discovery leaves them out."""
-    exclude: list[Name] = []
+    exclude: list[PathPattern] = []
     """Globs for folders and values files that aren't targets."""
     environments: list[Name] = []
     """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""

@@ -6,12 +6,13 @@ Paths are relative to the top of the repository, which is "".
 import os
 import posixpath
 from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from pathlib import Path
 
 from foretell.system.tree import is_inside_any
+from foretell.text.globs import expand_pattern
 from foretell.text.paths import join, list_parents
 
 _MAX_BYTES = 1024**2
@@ -87,10 +88,14 @@ class RepositoryFiles:
             for file in self.list_files(path)
         )
 
-    def find(self, pattern: str) -> list[str]:
-        """Return the existing paths that match a pattern. `*` matches within one name.
+    def expand(self, patterns: Iterable[str]) -> set[str]:
+        """Return the existing paths that patterns from Foretell's settings name."""
+        return {path for pattern in patterns for path in expand_pattern(pattern, self.paths)}
 
-        A pattern with `**` matches the folder in front of that.
+    def find(self, pattern: str) -> list[str]:
+        """Return the existing paths that a path from another tool's file may stand for.
+
+        `*` matches within one name. A pattern with `**` matches the directory in front of that.
         """
         pattern = join(pattern.partition("**")[0])
         if "*" not in pattern:
