@@ -6,12 +6,9 @@ The same files always produce the same archive, byte for byte.
 import gzip
 import io
 import os
-import re
 import tarfile
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from fnmatch import translate
-from glob import escape
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +20,7 @@ from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.stack import read_stack
+from foretell.text.globs import compile_gitignore_pattern
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
 """Rules that apply by default (HCP Terraform, "Excluding files from upload")."""
@@ -30,10 +28,6 @@ ALWAYS_EXCLUDED: Final = ("*.tfstate", "*.tfstate.*", ".terraformrc", "terraform
 """State files and credentials. A `!` rule can't include them."""
 _MAX_RULES: Final = 1000
 _MAX_RULE_LENGTH: Final = 512
-_GLOBSTAR: Final = "**"
-_ESCAPED: Final = re.compile(r"\\(.)")
-
-
 IGNORE_FILE: Final = ".terraformignore"
 MAX_BYTES: Final = 100 * 1024**2
 """Limit of the packed archive, which is kept in memory for all targets of a plan."""
@@ -42,52 +36,10 @@ _MAX_IGNORE_FILE_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class _Rule:
-    """One line of `.terraformignore`. `segments` has a pattern per path segment, None for `**`."""
+    """One line of `.terraformignore`. `matches` is true for a path and for all paths below it."""
 
-    segments: tuple[re.Pattern[str] | None, ...]
-    directory_only: bool
+    matches: Callable[[str], bool]
     is_negated: bool
-
-    def matches(self, parts: Sequence[str]) -> bool:
-        """Return whether the rule matches the path, or a folder above it."""
-        if len(self.segments) == 2 and self.segments[0] is None and self.segments[1] is not None:
-            # Fast path for the most common rule: one name in any folder.
-            candidates = parts[:-1] if self.directory_only else parts
-            return any(map(self.segments[1].match, candidates))
-        return self._match_parts(parts)
-
-    def _match_parts(self, parts: Sequence[str]) -> bool:
-        """Match the path in one pass, without backtracking.
-
-        `**` can match any number of folders, so there can be several partial matches at once.
-        Each entry of `positions` is the index in `segments` where a partial match continues.
-        """
-        end = len(self.segments)
-        positions = self._skip_globstars({0})
-        for depth, part in enumerate(parts, 1):
-            next_positions: set[int] = set()
-            for position in positions:
-                next_positions.update(self._advance(position, part))
-            positions = self._skip_globstars(next_positions)
-            if end in positions and (depth < len(parts) or not self.directory_only):
-                return True
-        return False
-
-    def _advance(self, position: int, part: str) -> tuple[int, ...]:
-        """Return the pattern's position after matching one path segment, or () on a mismatch."""
-        if position == len(self.segments):
-            return ()
-        segment = self.segments[position]
-        if segment is None:
-            return (position,)
-        return (position + 1,) if segment.match(part) else ()
-
-    def _skip_globstars(self, positions: set[int]) -> set[int]:
-        """For each position at a `**`, add the next position too: `**` can match zero folders."""
-        for position in range(len(self.segments)):
-            if position in positions and self.segments[position] is None:
-                positions.add(position + 1)
-        return positions
 
 
 class TerraformIgnore:
@@ -110,38 +62,21 @@ class TerraformIgnore:
 
     def is_excluded(self, path: str) -> bool:
         """Return whether the file is excluded. `path` starts at the archive's root."""
-        parts = path.split("/")
-        if any(rule.matches(parts) for rule in self._always_excluded):
+        if any(rule.matches(path) for rule in self._always_excluded):
             return True
-        last_match = next((rule for rule in reversed(self._rules) if rule.matches(parts)), None)
+        last_match = next((rule for rule in reversed(self._rules) if rule.matches(path)), None)
         return last_match is not None and not last_match.is_negated
 
 
 def _parse_rule(line: str) -> _Rule:
     pattern = line.removeprefix("!")
-    if pattern == f"/{_GLOBSTAR}":  # also matches the files in the root folder
-        pattern = _GLOBSTAR
-    directory_only = pattern.endswith(("/", f"/{_GLOBSTAR}"))
-    pattern = pattern.removesuffix(f"/{_GLOBSTAR}")
-    segments = [segment for segment in pattern.split("/") if segment]
     if not pattern.startswith("/"):
-        segments.insert(0, _GLOBSTAR)
-    return _Rule(
-        tuple(_compile_glob(segment) for segment in segments),
-        directory_only,
-        is_negated=line.startswith("!"),
-    )
+        pattern = f"**/{pattern}"  # git would anchor a pattern that contains a slash
 
-
-def _compile_glob(name: str) -> re.Pattern[str] | None:
-    """Compile the glob of one path segment. Return None for `**`."""
-    if name == _GLOBSTAR:
-        return None
-    glob = _ESCAPED.sub(lambda match: escape(match[1]), name).replace("[^", "[!")
     try:
-        return re.compile(translate(glob))
-    except re.error as error:
-        raise AgentRejected(f".terraformignore: {name!r}: {error}") from error
+        return _Rule(compile_gitignore_pattern(pattern), is_negated=line.startswith("!"))
+    except ValueError as error:
+        raise AgentRejected(f".terraformignore: {line!r}: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)
