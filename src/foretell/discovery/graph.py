@@ -84,21 +84,25 @@ class SourceGraph:
         One that others include is left out, unless it's in `stop_at`. Components aren't sources.
         """
 
-        def list_readers(path: str) -> list[str]:
-            return [] if path in stop_at and path != file else self._list_readers(path)
+        def list_next(path: str) -> list[str]:
+            return [] if path in stop_at and path != file else self.list_readers(path)
 
         layout = self.layout
         sources = (layout.charts, layout.kustomizations, layout.programs, layout.manifests)
         return {
             path
-            for path in find_reachable(file, list_readers)
-            if not list_readers(path) and path not in layout.components
+            for path in find_reachable(file, list_next)
+            if not list_next(path) and path not in layout.components
             if any(path in paths for paths in sources)
         }
 
+    def find_all_readers(self, path: str) -> set[str]:
+        """Return the path, and all that reads it directly or through others."""
+        return find_reachable(path, self.list_readers)
+
     def find_owners(self, path: str) -> set[str]:
         """Return the manifests whose Flux or Argo CD objects name a path or a reader of it."""
-        paths = {*find_reachable(path, self._list_readers), *list_parents(path)} - {""}
+        paths = {*self.find_all_readers(path), *list_parents(path)} - {""}
         return {file for other in paths for file in self._owners.get(other, ())} - {path}
 
     @cached_property
@@ -115,9 +119,10 @@ class SourceGraph:
     def is_unlisted(self, file: str) -> bool:
         """Return whether a file is in the folder of a kustomization, but nothing reads it."""
         is_near = any(folder in self.layout.kustomizations for folder in list_parents(file))
-        return is_near and not self._list_readers(file)
+        return is_near and not self.list_readers(file)
 
-    def _list_readers(self, path: str) -> list[str]:
+    def list_readers(self, path: str) -> list[str]:
+        """Return the kustomizations, charts and programs that read a path directly."""
         chart = self.layout.find_chart(path)  # Helm reads every file in its folder
         return [*self._readers.get(path, ()), *([] if chart is None else [chart])]
 

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.names import is_in_environments_folder, is_shared, read_names
+from foretell.discovery.names import is_shared, read_names
+from foretell.discovery.overlays import has_base, is_included_overlay
 from foretell.discovery.questions import Question, ask_if_deployed
 from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
@@ -65,7 +66,7 @@ class Roots:
     def _is_included(self, path: str) -> bool:
         """Return whether a path is a base, a patch, or a chart that a kustomization renders."""
         if path in self.included:
-            return True
+            return not is_included_overlay(self._graph, path)
         if path in self._layout.kustomizations:
             return False
         # An included folder without a kustomization, such as a chart, includes all of its files.
@@ -74,6 +75,8 @@ class Roots:
 
     def _consider_deployer(self, path: str, reach: Reach) -> None:
         """Make a path with Flux, Argo CD or helmfile objects a root, unless another deploys it."""
+        if self._is_base_of_deployed(path):
+            return
         if self._is_always_deployed(path):
             self._add_owner(path, reach)
         elif self._only_installs_roots(path, reach):
@@ -86,6 +89,13 @@ class Roots:
             self.questions.append(ask_if_deployed(path, "its values aren't in the repository"))
         else:
             self._add_deployer(path, reach)
+
+    def _is_base_of_deployed(self, path: str) -> bool:
+        """Return whether a path is included in one that Flux, Argo CD or helmfile deploys."""
+        if path not in self.included:
+            return False
+        deployed = self.deployed.union(self._clusters)
+        return any(is_within(reader, deployed) for reader in self._graph.find_all_readers(path))
 
     def _is_always_deployed(self, path: str) -> bool:
         """Return whether a known owner deploys the path, in every revision that has the path."""
@@ -141,19 +151,20 @@ class Roots:
 
     def _add_others(self, candidates: Sequence[str]) -> None:
         """Add the charts, overlays and manifests that deploy nothing further."""
-        paths = [path for path in candidates if not is_within(path, self.deployed)]
+        paths = [
+            path
+            for path in candidates
+            if not is_within(path, self.deployed) and not self._is_base_of_deployed(path)
+        ]
         managed_folders = self._flux_folders | self._find_managed_folders(paths)
         overlays = {path for path in (*paths, *self.paths) if path in self._layout.kustomizations}
-        app_folders = {
-            folder for path in overlays if (folder := _find_app_folder(path)) is not None
-        }
         for path in paths:
             if path in self._layout.helmfiles.paths:
                 continue
             if is_within(path, managed_folders):
                 reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
                 self.questions.append(ask_if_deployed(path, reason))
-            elif path in overlays and _is_unused_base(path, overlays, app_folders):
+            elif path in overlays and _is_unused_base(self._layout, path, overlays):
                 self.questions.append(ask_if_deployed(path, "it looks like an unused base"))
             else:
                 self.paths.append(path)
@@ -200,26 +211,26 @@ def _map_top_folders(root: str, paths: Iterable[str]) -> dict[str, str]:
     return top_folders
 
 
-def _find_app_folder(overlay: str) -> str | None:
-    """Return the folder with the base and all overlays of an app, such as `web`."""
-    environment = read_names(overlay).environment
-    if environment in ("", "base", "common", "components"):
-        return None
-    parts = overlay.split("/")
-    parents = parts[: parts.index(environment)]
-    return "/".join(parents[:-1] if is_in_environments_folder(overlay) else parents)
+def _is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:
+    """Return whether a kustomization that nothing includes is still only a building block.
 
+    It has no base of its own, and it's either inside an overlay, or in a directory such as `base`
+    or `components` that has overlays beside it.
+    """
+    if has_base(layout, path):
+        return False
 
-def _is_unused_base(path: str, overlays: set[str], app_folders: set[str]) -> bool:
-    """Return whether a kustomization that nothing includes is still only a building block."""
-    if _find_app_folder(path) is not None:
-        # It names an environment, so it's an overlay, unless it lies in that environment's overlay.
-        environment = read_names(path).environment
-        parents = (parent for parent in list_parents(path) if parent in overlays)
-        return any(read_names(parent).environment == environment for parent in parents)
-    # It names no environment, but lies in an overlay, or in an app that has overlays.
-    if any(parent in overlays or parent in app_folders for parent in list_parents(path) if parent):
-        return True
-    # If the whole repository is one app, only a name such as `base` gives it away.
-    is_single_app = "" in app_folders
-    return is_single_app and any(map(is_shared, path.split("/")))
+    environment = read_names(path).environment
+    for parent in list_parents(path):
+        if parent and parent in overlays and environment in ("", read_names(parent).environment):
+            return True
+
+    if environment and not is_shared(environment):
+        return False
+    for directory in (path, *list_parents(path)):
+        application, _, name = directory.rpartition("/")
+        if is_shared(name):
+            outside = (other for other in overlays if not is_within(other, {directory}))
+            siblings = (other for other in outside if application in list_parents(other))
+            return any(has_base(layout, sibling) for sibling in siblings)
+    return False

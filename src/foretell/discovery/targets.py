@@ -21,6 +21,7 @@ from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, is_skipped, read_layout
 from foretell.discovery.names import (
+    PathNames,
     is_generic,
     is_in_environments_folder,
     is_stage,
@@ -28,6 +29,7 @@ from foretell.discovery.names import (
     read_names,
     shorten,
 )
+from foretell.discovery.overlays import read_overlay_names
 from foretell.discovery.proposals import LineProposer
 from foretell.discovery.questions import Question
 from foretell.discovery.roots import Roots, list_installable_charts
@@ -195,15 +197,16 @@ class _TargetBuilder:
         """Yield the targets of a kustomization or a Flux cluster."""
         files, marker = self._files, self._layout.kustomizations.get(path)
         revisions = files.list_revisions(path)
+        names = read_overlay_names(self._layout, path)
         if marker and files.list_revisions(marker) == revisions:
-            return _make_targets(Tool.KUSTOMIZE, path, revisions)
+            return _make_targets(Tool.KUSTOMIZE, path, names, revisions)
         if marker:
             # This agent renders a folder with or without a kustomization. But if the other
             # revision has only subfolders here, they aren't the same target.
             children = (child for child in files.list_children(path) if child in files.files)
             yaml_files = (child for child in children if child.endswith((".yaml", ".yml")))
             revisions = files.list_revisions(marker).union(*map(files.list_revisions, yaml_files))
-        return _make_targets(Tool.MANIFESTS, path, revisions)
+        return _make_targets(Tool.MANIFESTS, path, names, revisions)
 
     def _build_program(self, path: str) -> Iterator[DiscoveredTarget]:
         """Yield the targets of a file that a renderer claims, or of the folder that has one."""
@@ -212,9 +215,7 @@ class _TargetBuilder:
             if renderer and path in (file, target_path := renderer.get_target_path(file)):
                 stem = posixpath.splitext(file)[0] if target_path == file else target_path
                 tool, revisions = Tool(renderer.agent_type), self._files.list_revisions(file)
-                yield from (
-                    replace(x, path=target_path) for x in _make_targets(tool, stem, revisions)
-                )
+                yield from _make_targets(tool, target_path, read_names(stem), revisions)
 
     def _build_manifests(
         self, manifests: Sequence[str], roots: Roots
@@ -241,7 +242,7 @@ class _TargetBuilder:
             others = self._list_other_paths(path, separate, {*group, *self._find_sources(group)})
             exclude = _escape_paths(path, others)
             revisions = frozenset[int]().union(*map(self._files.list_revisions, group))
-            for target in _make_targets(Tool.MANIFESTS, path, revisions):
+            for target in _make_targets(Tool.MANIFESTS, path, read_names(path), revisions):
                 yield replace(target, exclude=exclude)
 
     def _find_sources(self, group: Sequence[str]) -> Iterator[str]:
@@ -383,8 +384,9 @@ def _build_stacks(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
                 )
 
 
-def _make_targets(tool: Tool, path: str, revisions: Iterable[int]) -> Iterator[DiscoveredTarget]:
-    names = read_names(path)
+def _make_targets(
+    tool: Tool, path: str, names: PathNames, revisions: Iterable[int]
+) -> Iterator[DiscoveredTarget]:
     for revision in revisions:
         yield DiscoveredTarget(
             revision, tool, path, names.deployment, names.environment, names.cluster

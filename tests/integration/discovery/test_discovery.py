@@ -640,3 +640,39 @@ def test_a_star_does_not_leave_out_deeper_directories(discover: Discover, settin
     files["inventory.yaml"] = f"discovery: {{{setting.replace('PATTERN', 'apps/*-test')}}}"
 
     assert list_paths(discover(files)) == ["apps/prod/speed-test"]
+
+
+def overlays(**bases: str) -> dict[str, str]:
+    """Return a kustomization below `deploy/` for each name, which includes the given sibling."""
+    files = {"deploy/base/kustomization.yaml": ""}
+    for name, base in bases.items():
+        files[f"deploy/{name}/kustomization.yaml"] = f"resources: [../{base}]"
+    return files
+
+
+@pytest.mark.parametrize("name", ["production", "north"])
+def test_an_overlay_that_a_sibling_includes_is_planned(discover: Discover, name: str) -> None:
+    files = overlays(**{name: "base", "staging": name})
+
+    assert list_paths(discover(files)) == [f"deploy/{name}", "deploy/staging"]
+
+
+def test_a_shared_layer_between_the_base_and_the_overlays_is_no_target(discover: Discover) -> None:
+    files = overlays(common="base", production="common", staging="common")
+
+    assert list_paths(discover(files)) == ["deploy/production", "deploy/staging"]
+
+
+def test_an_overlay_with_any_name_is_an_environment_of_its_siblings(discover: Discover) -> None:
+    assert list_targets(discover(overlays(production="base", north="base")).head) == {
+        "fleet/north/fleet": "deploy/north",
+        "fleet/production/fleet": "deploy/production",
+    }
+
+
+def test_an_overlay_that_a_deployed_one_includes_is_no_target(discover: Discover) -> None:
+    files = overlays(prod="base", eu="prod") | {"root.yaml": application("web", "deploy/eu")}
+    inventories = discover(files, {"deploy/prod/kustomization.yaml": "resources: [../base] # a"})
+
+    assert list_paths(inventories) == ["root.yaml"]
+    assert inventories.questions == ()

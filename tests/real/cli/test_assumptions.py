@@ -188,7 +188,8 @@ def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
 
 def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     unused = "apps/web/common/kustomization.yaml"
-    _, (target,), _ = plan({unused: APP[OVERLAY]}, {unused: BUMP[OVERLAY]})
+    files = {unused: "resources: [web.yaml]", "apps/web/common/web.yaml": DEPLOYMENT}
+    _, (target,), _ = plan(files, {unused: "resources: [web.yaml]\nnamePrefix: a-"})
     assert "nothing is known to deploy it" in target["assumptions"][0]
 
 

@@ -1,0 +1,74 @@
+"""Tell overlays from bases in a repository that doesn't state how it's deployed.
+
+A kustomization that nothing includes is usually deployed, and one that another includes is usually
+a base. The exception is an environment that is derived from another one:
+
+    deploy/
+    ├── base/
+    ├── north/          includes ../base          deployed, although its name is no stage
+    ├── production/     includes ../base          deployed, although staging includes it
+    └── staging/        includes ../production    deployed
+
+These are guesses, so they only choose which targets to plan. They never prove "No changes".
+"""
+
+import posixpath
+from collections.abc import Iterator
+
+from foretell.discovery.graph import SourceGraph
+from foretell.discovery.layout import RepositoryLayout
+from foretell.discovery.names import PathNames, is_shared, read_names
+from foretell.kubernetes.sources.files import is_within
+
+
+def has_base(layout: RepositoryLayout, path: str) -> bool:
+    """Return whether a kustomization includes another one from outside its own directory."""
+    return any(_list_bases(layout, path))
+
+
+def _list_bases(layout: RepositoryLayout, path: str) -> Iterator[str]:
+    for part in layout.list_parts(path):
+        is_kustomization = part in layout.kustomizations and part not in layout.components
+        if path and is_kustomization and not is_within(part, {path}):
+            yield part
+
+
+def is_included_overlay(graph: SourceGraph, path: str) -> bool:
+    """Return whether a kustomization looks like an environment that a sibling builds on."""
+    layout = graph.layout
+    if path not in layout.kustomizations:
+        return False
+
+    for reader in graph.list_readers(path):
+        name = _find_distinguishing_name(path, reader)
+        if name is None or is_shared(name):
+            continue
+        if name == read_names(path).environment or has_base(layout, path):
+            return True
+    return False
+
+
+def _find_distinguishing_name(path: str, sibling: str) -> str | None:
+    """Return the only segment in which two paths differ, such as `prod` in `envs/prod/web`."""
+    names = path.split("/")
+    sibling_names = sibling.split("/")
+    if len(names) != len(sibling_names):
+        return None
+
+    differences = [name for name, other in zip(names, sibling_names, strict=True) if name != other]
+    return differences[0] if len(differences) == 1 else None
+
+
+def read_overlay_names(layout: RepositoryLayout, path: str) -> PathNames:
+    """Return the names in a path. Beside `web/production`, `web/north` is an environment too."""
+    names = read_names(path)
+    if names.environment or path not in layout.kustomizations or not has_base(layout, path):
+        return names
+
+    parent, _, name = path.rpartition("/")
+    for sibling in layout.files.list_children(parent):
+        sibling_names = read_names(sibling)
+        is_environment = sibling_names.environment == posixpath.basename(sibling)
+        if is_environment and sibling in layout.kustomizations:
+            return PathNames(sibling_names.deployment, name)
+    return names
