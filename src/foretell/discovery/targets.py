@@ -261,16 +261,9 @@ class _TargetBuilder:
     def _list_other_paths(self, folder: str, separate: set[str], own: set[str]) -> Iterator[str]:
         """Yield the paths in a folder of manifests that aren't planned with it."""
         for path in self._files.list_children(folder):
-            # A change must not hide its new manifests by naming their folder `fixtures`. And no
-            # manifest is skipped for its own name, because kubectl applies hidden files too.
-            # In a folder such as `examples`, only a line of the inventory can have led here.
-            is_old = 0 in self._files.list_revisions(path) and not self._is_in_declared_example(
-                path
-            )
-            name = path if path in self._files.files else f"{path}/"
             is_other = (
                 path in separate
-                or (is_old and is_skipped(f"{folder}/" if path in self._layout.manifests else name))
+                or self._is_skipped_in(folder, path)
                 or matches_any(path, self._settings.exclude)
                 or self.apps.is_left_out_of_folder(path)
             )
@@ -279,9 +272,24 @@ class _TargetBuilder:
             else:
                 yield from self._list_other_paths(path, separate, own)
 
-    def _is_in_declared_example(self, path: str) -> bool:
-        declared = (folder for folder in list_parents(path) if folder in self.apps.deployed)
-        return any(is_skipped(f"{folder}/") for folder in declared)
+    def _is_skipped_in(self, directory: str, path: str) -> bool:
+        """Return whether an entry of a manifest directory is left out for a name like `vendor`."""
+        # A change must not hide its new manifests by naming their directory `fixtures`.
+        if 0 not in self._files.list_revisions(path):
+            return False
+
+        # A line of `discovery.apps` covers all manifests below its path, and may name `examples`.
+        manifests = self._layout.manifests
+        declared = [parent for parent in list_parents(path) if parent in self.apps.deployed]
+        if any(is_skipped(f"{parent}/") for parent in declared):
+            return False
+        if declared and any(file in manifests for file in self._files.list_files(path)):
+            return False
+
+        # kubectl applies hidden files too, so a manifest isn't skipped for its own name.
+        if path in manifests:
+            return is_skipped(f"{directory}/")
+        return is_skipped(path if path in self._files.files else f"{path}/")
 
     def _build_chart(self, chart: str, values_files: Sequence[str]) -> Iterator[DiscoveredTarget]:
         """Yield a target for each environment of a chart."""
