@@ -133,6 +133,8 @@ class RevisionInventories:
     newcomers: frozenset[str] = frozenset()
     proposals: Mapping[str, tuple[str, Any]] | None = None
     """By identifier: a target's path, and a line for it. None if the deployments are listed."""
+    guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """Maps each target that is guessed to use a chart's defaults to the chart's other targets."""
 
     def merge_policies(self) -> list[Policy]:
         """Return the policies of both revisions. The head can only add policies and rules."""
@@ -282,7 +284,7 @@ def add_discovered(
             detail = describe_assumption(target.path, ())
             assumptions[target.identifier] = Assumption(AssumptionKind.NO_OWNER, detail)
         elif has_only_defaults(target, repository.settings):
-            detail = f"the plan knows only the default values of {target.path or 'the chart'}"
+            detail = _describe_defaults(target)
             assumptions[target.identifier] = Assumption(AssumptionKind.DEFAULT_VALUES, detail)
         if target.tool is not Tool.TERRAFORM and target.path in repository.found.proposals:
             proposals[target.identifier] = target.path, repository.found.proposals[target.path]
@@ -292,8 +294,35 @@ def add_discovered(
         if is_denied_credentials(target, repository.settings)
     )
     return RevisionInventories(
-        base, head, tuple(questions), notes, assumptions, newcomers, proposals
+        base,
+        head,
+        questions=tuple(questions),
+        notes=notes,
+        assumptions=assumptions,
+        newcomers=newcomers,
+        proposals=proposals,
+        guessed_defaults=_map_guessed_defaults(repository.targets),
     )
+
+
+def _describe_defaults(target: DiscoveredTarget) -> str:
+    chart = target.path or "the chart"
+    if target.is_beside_values_files:
+        return f"no values file of {chart} is named for production, so its defaults are planned too"
+    return f"the plan knows only the default values of {chart}"
+
+
+def _map_guessed_defaults(targets: Sequence[DiscoveredTarget]) -> dict[str, frozenset[str]]:
+    with_values = defaultdict[str, set[str]](set)
+    for target in targets:
+        if target.files:
+            with_values[target.path].add(target.identifier)
+
+    return {
+        target.identifier: frozenset(with_values[target.path])
+        for target in targets
+        if target.is_beside_values_files and not target.is_declared
+    }
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,8 @@ class DiscoveredTarget:
     is_declared: bool = False
     """Whether it comes from a line of `discovery.apps`."""
     has_declared_name: bool = False
+    is_beside_values_files: bool = False
+    """Whether it renders the defaults of a chart whose values files have their own targets."""
     report_names: TargetNames | None = None
 
     @property

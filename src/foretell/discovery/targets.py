@@ -24,7 +24,6 @@ from foretell.discovery.names import (
     PathNames,
     is_generic,
     is_in_environments_folder,
-    is_stage,
     make_slug,
     read_names,
     shorten,
@@ -45,6 +44,7 @@ from foretell.model.names import TargetNames
 from foretell.text.globs import matches_any
 from foretell.text.nested import get_field
 from foretell.text.paths import list_parents
+from foretell.text.stages import is_production
 from foretell.text.yaml.reading import load_documents
 
 
@@ -346,13 +346,12 @@ class _TargetBuilder:
         environments = [
             split.list_files(self._files.revisions[target.revision]) for target in targets
         ]
-        # If that differed by revision, a first values file would look like a removed target.
-        has_default = any(
-            len(names) < 2 and not any(map(is_stage, names)) for names in environments
-        )
+        # Production may run on the defaults. This is decided for all revisions together, or adding
+        # `values-prod.yaml` would look like a removed target.
+        has_default = not all(any(map(is_production, names)) for names in environments)
         for target, files_by_environment in zip(targets, environments, strict=True):
             if has_default:
-                yield target
+                yield replace(target, is_beside_values_files=any(environments))
             for environment, files in files_by_environment.items():
                 yield replace(target, environment=environment, files=files)
 
@@ -537,6 +536,8 @@ def _name_targets(targets: Sequence[DiscoveredTarget], repository: str) -> list[
         slug = make_slug(target.deployment or repository)
         is_first_tool = target.tool is min(tools_by_slug[slug], key=list(Tool).index)
         place = target.resource or target.environment
+        if target.is_beside_values_files and not (place or target.is_declared):
+            place = "defaults"
         names = TargetNames(slug, place and shorten(place), target.has_declared_name)
         return replace(
             target,

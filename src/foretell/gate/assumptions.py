@@ -23,6 +23,7 @@ from foretell.engine.assumptions import confirm_sources, describe_sources
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
+from foretell.gate.chart_defaults import find_unused_defaults
 from foretell.gate.planner import Planner
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
@@ -61,6 +62,14 @@ _ABOUT_WHERE = frozenset(
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the owners of each file, if any, do with it."""
+
+
+def remove_unused_defaults(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> list[PlanReport]:
+    """Remove the targets that render a chart's defaults, if those are evidently not deployed."""
+    unused = find_unused_defaults(_list_targets(reports), change.guessed_defaults)
+    return _remove_targets(reports, unused)
 
 
 def remove_unproven_targets(

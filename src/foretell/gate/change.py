@@ -1,7 +1,7 @@
 """A change to plan, and the account of its files once it's planned."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.discovery.questions import Question
@@ -29,7 +29,7 @@ class PlannedChange:
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
     the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,
-    `assumptions` and `proposals` are those of `RevisionInventories`.
+    `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
     """
 
     base: Source
@@ -46,6 +46,7 @@ class PlannedChange:
     assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
     proposals: Mapping[str, tuple[str, Any]] | None = None
+    guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
     @property
     def excluded(self) -> Sequence[str]:

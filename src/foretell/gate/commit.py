@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.gate.answers import collect_answers
-from foretell.gate.assumptions import Assumer, remove_unproven_targets
+from foretell.gate.assumptions import Assumer, remove_unproven_targets, remove_unused_defaults
 from foretell.gate.change import PlannedChange
 from foretell.gate.planner import Planner
 from foretell.gate.reverts import excuse_reverts
@@ -49,6 +49,7 @@ async def conclude_commit(
 
     # 3. Say for each changed file which targets read it, or why none does. A target that may not
     # be deployed at all can't prove that a file changes nothing.
+    reports = remove_unused_defaults(change, reports)
     if is_whole:
         reports = remove_unproven_targets(change, reports)
     files = await planner.isolation.run(change.account_for_files, reports)

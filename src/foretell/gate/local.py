@@ -119,6 +119,7 @@ async def read_local_change(
         compare=inventories.base.compare,
         assumptions=inventories.assumptions,
         proposals=inventories.proposals,
+        guessed_defaults=inventories.guessed_defaults,
     )
 
 

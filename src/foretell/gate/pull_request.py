@@ -121,6 +121,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         compare=current.compare,
         assumptions=configs.planned.assumptions,
         proposals=configs.planned.proposals,
+        guessed_defaults=configs.planned.guessed_defaults,
         inventory_changes=tuple(inventory_changes),
     )
 

@@ -16,3 +16,9 @@ def rank_stage(name: str) -> int | None:
     """Return the position of the stage in a name such as `eu-staging`, or None if it has none."""
     words = set(re.split(r"[-_.]", name.lower().replace("pre-prod", "preprod")))
     return next((i for i, names in enumerate(STAGES) if words & set(names.split("|"))), None)
+
+
+def is_production(name: str) -> bool:
+    """Return whether a name clearly means production, as `prod-eu` does and `non-prod` doesn't."""
+    is_negated = re.search(r"(?i)(?:^|[-_.])(?:non?|not|pre)[-_.]pr", name)
+    return rank_stage(name) == len(STAGES) - 1 and not is_negated

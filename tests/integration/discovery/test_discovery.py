@@ -130,9 +130,9 @@ def test_bases_components_libraries_subcharts_and_examples_are_no_targets(
     "pattern", ["charts/web/values-%s.yaml", "envs/%s.yaml", "environments/%s/web/values.yaml"]
 )
 def test_values_files_are_environments(discover: Discover, pattern: str) -> None:
-    found = discover({**CHART, **{pattern % name: "a: b" for name in ("eu", "no")}})
+    found = discover({**CHART, **{pattern % name: "a: b" for name in ("prod", "no")}})
     assert list_targets(found.head) == {
-        f"web/{name}/web": f"charts/web {pattern % name}" for name in ("eu", "no")
+        f"web/{name}/web": f"charts/web {pattern % name}" for name in ("prod", "no")
     }
 
 
@@ -676,3 +676,21 @@ def test_an_overlay_that_a_deployed_one_includes_is_no_target(discover: Discover
 
     assert list_paths(inventories) == ["root.yaml"]
     assert inventories.questions == ()
+
+
+@pytest.mark.parametrize(
+    ("names", "has_defaults"),
+    [
+        (["staging"], True),
+        (["eu", "us"], True),
+        (["non-prod", "preprod"], True),
+        (["staging", "production"], False),
+        (["eu-prod"], False),
+    ],
+)
+def test_the_defaults_are_planned_unless_a_values_file_is_for_production(
+    discover: Discover, names: list[str], has_defaults: bool
+) -> None:
+    files = chart("web", *(f"values-{name}.yaml" for name in names))
+
+    assert ("web" in list_paths(discover(files))) is has_defaults

@@ -1,7 +1,10 @@
 """Discovery's guesses about a layout choose what to plan, but never prove "No changes"."""
 
+import pytest
+
 from tests.ci_jobs import Edits
 from tests.everyday.plans import Run, Shop
+from tests.everyday.server import plan_in_both
 
 DEPLOYMENT = """\
 apiVersion: apps/v1
@@ -17,6 +20,13 @@ spec:
 BASE = {
     "deploy/base/kustomization.yaml": "resources: [web.yaml]",
     "deploy/base/web.yaml": DEPLOYMENT,
+}
+TEMPLATE = "chart/templates/web.yaml"
+CHART = {
+    "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
+    "chart/values.yaml": "tag: '1'",
+    "chart/values-staging.yaml": "{tag: next, db: {host: a}, debug: true}",
+    TEMPLATE: DEPLOYMENT.replace("web:1", "web:{{ .Values.tag }}"),
 }
 
 
@@ -49,3 +59,38 @@ async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> N
 
     assert [change["name"] for change in result.changes] == ["db"]
     assert [target["assumptions"] for target in result.targets] == [[]]
+
+
+async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
+    result = await plan(shop, CHART, {"chart/values.yaml": "tag: '2'"})
+
+    assert result.plans[0]["headline"] == "web 1 → 2 on defaults"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{{ if not .Values.db }}{{ fail `choose an environment` }}{{ end }}",
+        "{{ if .Values.debug }}{{ .Values.db.host | trunc 0 }}{{ end }}",
+        "# {{ required `choose an environment` .Values.debug }}",
+    ],
+    ids=["defaults fail", "defaults render", "defaults need a placeholder"],
+)
+async def test_unused_defaults_add_no_error_or_unknown(
+    shop: Shop, database: str, line: str
+) -> None:
+    template = f"{CHART[TEMPLATE]}{line}\n{{{{ if .Values.db }}}}\n  paused: false\n{{{{ end }}}}"
+    branches = shop.propose(
+        CHART | {TEMPLATE: template}, {TEMPLATE: template.replace("false", "true")}
+    )
+
+    result = await plan_in_both(shop, database, branches)
+
+    assert (result.code, result.risk) == (0, "review")
+    assert [target["environmentName"] for target in result.targets] == ["staging"]
+
+
+async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
+    result = await plan(shop, CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
+
+    assert result.plans[0]["headline"] == "web can't be rendered on defaults"
