@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
+from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.answers import declare_path
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
@@ -43,6 +44,7 @@ class LoneSource:
     application: str
     assumption: str
     answer: str = ""
+    kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
 
     @property
     def target(self) -> DiscoveredTarget:
@@ -71,9 +73,11 @@ class LoneSources:
 
     inventories: Sequence[Mapping[str, Any]]
     assumptions: Mapping[str, Assumption]
-    unlisted: frozenset[str]
-    strays: frozenset[str]
+    unlisted: frozenset[str] = frozenset()
+    strays: frozenset[str] = frozenset()
     """The deleted manifests that nothing has listed or deployed."""
+    are_too_many: bool = False
+    """Whether the inventories are empty, because they would exceed the limit for targets."""
 
 
 def find_lone_sources(
@@ -91,27 +95,42 @@ def find_lone_sources(
     such a source.
     """
     graph, aliases = build_graph(files, url, settings)
-    sources: dict[tuple[object, ...], LoneSource] = {}
     apps = AppList(settings.apps, graph.layout)
     strays = frozenset(file for file, own in uses.items() if not own and _is_stray(graph, file))
+
+    list_sources = _list_owners if starts_at_owners else _list_sources
+    sources = []
     for file, own in uses.items():
-        list_sources = _list_owners if starts_at_owners else _list_sources
         for source in list_sources(graph, file, own, settings):
             if not (file in strays or apps.has_answer(source.guess.path)):
-                sources.setdefault((source.target.revision, source.target.names), source)
+                sources.append(source)
+
+    lone = collect_sources(sources, settings, aliases, has_rows=starts_at_owners)
+    return replace(lone, unlisted=frozenset(filter(graph.is_unlisted, uses)), strays=strays)
+
+
+def collect_sources(
+    sources: Iterable[LoneSource],
+    settings: DiscoveryModel,
+    aliases: RepositoryAliases,
+    *,
+    has_rows: bool = False,
+) -> LoneSources:
+    """Return the inventories of the base and the head, with a target for each distinct source."""
+    distinct: dict[tuple[object, ...], LoneSource] = {}
+    for source in sources:
+        distinct.setdefault((source.target.revision, source.target.names), source)
+
     # With only some of its sources, a file would look planned.
-    is_too_many = len({source.target.names for source in sources.values()}) > _MAX_TARGETS
-    chosen = [] if is_too_many else list(sources.values())
+    are_too_many = len({source.target.names for source in distinct.values()}) > _MAX_TARGETS
+    chosen = [] if are_too_many else list(distinct.values())
+
     settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
-    return LoneSources(
-        [
-            _describe(chosen, revision, settings, aliases.assumed, has_rows=starts_at_owners)
-            for revision in range(len(files.revisions))
-        ],
-        _list_assumptions(chosen),
-        frozenset(filter(graph.is_unlisted, uses)),
-        strays,
-    )
+    inventories = [
+        _describe(chosen, revision, settings, aliases.assumed, has_rows=has_rows)
+        for revision in (0, 1)
+    ]
+    return LoneSources(inventories, _list_assumptions(chosen), are_too_many=are_too_many)
 
 
 def find_declared_files(
@@ -145,7 +164,7 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
         path = source.guess.path
         line = describe_path([other.guess for other in sources if other.guess.path == path])
         answer = source.answer or make_answer(**declare_path(path, line))
-        assumption = Assumption(AssumptionKind.UNRENDERED_FILE, source.assumption, answer)
+        assumption = Assumption(source.kind, source.assumption, answer)
         assumptions[source.target.identifier] = assumption
     return assumptions
 

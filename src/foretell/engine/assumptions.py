@@ -64,10 +64,12 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         doubt = Doubt(Reason.ASSUMED_SOURCE, detail, answer=answer)
     else:
         is_in_both_revisions = bool(context.current and context.proposed)
+        # An unplanned source is only shown because of this change, so its note isn't folded away.
+        is_unplanned = assumption.kind is AssumptionKind.UNPLANNED_SOURCE
         doubt = Doubt(
             Reason.RENDERED_ALONE,
             assumption.detail,
-            is_standing=is_in_both_revisions,
+            is_standing=is_in_both_revisions and not is_unplanned,
             answer=assumption.answer,
         )
     return replace(done, doubts=(*done.doubts, doubt), is_input_complete=False)

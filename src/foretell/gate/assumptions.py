@@ -1,7 +1,7 @@
 """Render the changed files that no target has rendered, on assumptions.
 
 An assumed render can show a change, but proves nothing: see docs/adr/0041-render-on-assumption.md.
-There are three attempts. Each assumes more than the one before, and gets only the files that are
+There are four attempts. Each assumes more than the one before, and gets only the files that are
 still left. This module chooses what to plan and which targets to show. `engine/assumptions.py` has
 what an assumption does to a target's verdicts.
 
@@ -11,14 +11,16 @@ An *owner* is the Flux or Argo CD object that deploys a folder or a chart.
 import glob
 import os
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from foretell.discovery.alone import LoneSources, find_declared_files, find_lone_sources
 from foretell.discovery.answers import declare_path
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.revisions import RevisionInventories
 from foretell.discovery.target import Tool
+from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.assumptions import confirm_sources, describe_sources
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.store.rows import PlanInputs
@@ -27,7 +29,7 @@ from foretell.gate.chart_defaults import find_unused_defaults
 from foretell.gate.planner import Planner
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import is_within, open_checkouts
+from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.doubt import Assumption, AssumptionKind, make_answer
 from foretell.model.plan import TargetId
@@ -42,7 +44,7 @@ from foretell.model.rollup import (
 from foretell.model.summary import PlanReport, summarize
 from foretell.reasons import Reason
 from foretell.report.doubts import list_open_doubts
-from foretell.report.edits import is_blocked
+from foretell.report.edits import fails_on_assumption, is_blocked
 from foretell.text.globs import matches_any
 
 _MAX_SINGLE_FILES = 3
@@ -60,8 +62,10 @@ _ABOUT_WHERE = frozenset(
 )
 """The reasons why it can be unknown whether and where an owner deploys a path."""
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
+_TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the owners of each file, if any, do with it."""
+_SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, Uses], LoneSources]
 
 
 def remove_unused_defaults(
@@ -118,6 +122,8 @@ class Assumer:
         self._accept_undeployed({path for path in declared if not (declared[path] and path in new)})
         await self._assume_owners_are_deployed()
         await self._render_without_owners()
+        if self.change.proposals is not None:
+            await self._render_unplanned_sources()
         return self.reports, self.files
 
     def _accept_deployed(self, paths: Set[str]) -> None:
@@ -221,6 +227,43 @@ class Assumer:
         self.files = tuple(_explain_unread(file, tried, lone) for file in self.files)
         self.answers += self._list_answers(tried, lone)
 
+    async def _render_unplanned_sources(self) -> None:
+        """Last, render the files that change no target in the ways that discovery has left out."""
+        uses = self._find_files_without_effect()
+        if not uses:
+            return
+        all_inputs, lone = await self.planner.isolation.run(
+            _find_lone_sources, find_unplanned_sources, self.change, uses
+        )
+        # These sources are most likely not deployed, so a rule must not block because of them.
+        planner = replace(self.planner.only_affected(), policies=())
+        reports = await planner.plan(all_inputs)
+
+        targets = _list_targets(reports)
+        changed = [rollup for rollup in targets if rollup.resources or rollup.has_crashed]
+        self._add_lone_targets(reports, changed)
+
+        notes = dict.fromkeys(uses, _TOO_MANY_SOURCES) if lone.are_too_many else {}
+        for rollup in filter(fails_on_assumption, targets):
+            note = f"{rollup.target.resource_name} no longer renders on its own"
+            notes |= dict.fromkeys(rollup.changed_files, note)
+        self.files = tuple(_add_note(file, notes.get(file.path)) for file in self.files)
+
+    def _find_files_without_effect(self) -> Uses:
+        """Return the changed files for which the report would show no change and no warning."""
+        targets = _list_targets(self.reports)
+        with_effect = {rollup.target.id for rollup in targets if rollup.has_changes is not False}
+
+        uses: dict[str, list[SourceUse]] = {}
+        for file in self.files:
+            is_quiet = file.coverage is not Coverage.NOT_COVERED
+            if is_quiet and with_effect.isdisjoint(file.targets):
+                uses[file.path] = []
+        for use in _list_uses(self.reports):
+            for path in uses.keys() & use.files:
+                uses[path].append(use)
+        return {path: own for path, own in uses.items() if not matches_any(path, self._ignored)}
+
     def _list_answers(self, tried: Sequence[TargetRollup], lone: LoneSources) -> Iterator[str]:
         """Yield the lines of the sources that read a file that isn't covered, or else its own."""
         asked = {path for question in self.change.questions for path in question.paths}
@@ -250,8 +293,9 @@ class Assumer:
         self, uses: Uses, *, starts_at_owners: bool
     ) -> tuple[list[PlanReport], LoneSources]:
         """Return the reports for these files, and what was found out about them."""
+        find = partial(find_lone_sources, starts_at_owners=starts_at_owners)
         all_inputs, lone = await self.planner.isolation.run(
-            _find_lone_sources, self.change, uses, starts_at_owners
+            _find_lone_sources, find, self.change, uses
         )
         return await self.planner.only_affected().plan(all_inputs), lone
 
@@ -298,13 +342,13 @@ def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
 
 
 def _find_lone_sources(
-    change: PlannedChange, uses: Uses, starts_at_owners: bool
+    find: _SourceFinder, change: PlannedChange, uses: Uses
 ) -> tuple[Sequence[PlanInputs], LoneSources]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
-    lone = find_lone_sources(files, origin.url, settings, uses, starts_at_owners=starts_at_owners)
+    lone = find(files, origin.url, settings, uses)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
     base, head = (add_items(empty, content) for content in lone.inventories)
     inventories = RevisionInventories(base, head, assumptions=lone.assumptions)
@@ -382,6 +426,11 @@ def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFil
         return replace(file, is_unread=False)
     targets = (*file.targets, *readers)
     return replace(file, coverage=Coverage.PLANNED, note="", is_unread=False, targets=targets)
+
+
+def _add_note(file: ChangedFile, note: str | None) -> ChangedFile:
+    """Return the file with a note, which also makes the commit's risk at least `review`."""
+    return replace(file, note=note, is_only_input=False) if note else file
 
 
 def _explain_unread(

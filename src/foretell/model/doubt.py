@@ -72,6 +72,8 @@ class AssumptionKind(StrEnum):
     """Discovery has found a chart, but no values for it."""
     UNRENDERED_FILE = "unrendered-file"
     """The target exists only to show a changed file that no other target has rendered."""
+    UNPLANNED_SOURCE = "unplanned-source"
+    """Discovery has left the source out, but a change that no target gets has an effect on it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from typing import Final
 _APPLICATION, _PLACE, _DECLARED = "foretell/application", "foretell/place", "foretell/declared"
 _COLLECTION: Final = re.compile(
     r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
-    r"|bases?|overlays?|components?|templates?|resources|manifests|charts|patches|deploy"
+    r"|bases?|overlays?|components?|templates?|resources|manifests|charts?|patches|deploy"
     r"|deployments?|k8s|kubernetes|kustomize|helm|namespaces|flux|flux-cluster|root"
     r"|(?:flux-|kube-)?system|envs?|environments|common|shared|default|controllers|releases|src"
     r"|crds|assumed|dev|development|test|staging|stage|stg|uat|prod|production)|\.?"

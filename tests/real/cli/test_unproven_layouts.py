@@ -1,6 +1,7 @@
 """Discovery's guesses about a layout choose what to plan, but never prove "No changes"."""
 
 import pytest
+import yaml
 
 from tests.ci_jobs import Edits
 from tests.everyday.plans import Run, Shop
@@ -94,3 +95,73 @@ async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
     result = await plan(shop, CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
 
     assert result.plans[0]["headline"] == "web can't be rendered on defaults"
+
+
+TWO_OVERLAYS = BASE | overlay("production", "base", 6) | overlay("staging", "base", 1)
+OVERRIDDEN_EDIT = {"deploy/base/web.yaml": DEPLOYMENT.replace("replicas: 2", "replicas: 3")}
+MANDATORY_RULE = """\
+policies:
+  - name: all
+    rules:
+      - planValidationOpa:
+          name: never
+          rego: "package foretell\\ndeny contains 1 if input.resource.name == `other`"
+"""
+
+
+async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: Shop) -> None:
+    edits = {"deploy/base/web.yaml": DEPLOYMENT.replace("web:1", "web:2")}
+
+    result = await plan(shop, TWO_OVERLAYS, edits)
+
+    assert [target["environmentName"] for target in result.targets] == ["production", "staging"]
+    assert "on its own" not in result.comment
+    assert "```yaml" not in result.comment
+
+
+@pytest.mark.parametrize("inventory", [{}, {"inventory.yaml": MANDATORY_RULE}], ids=["", "rule"])
+async def test_a_base_that_changes_only_on_its_own_needs_review(
+    shop: Shop, database: str, inventory: dict[str, str]
+) -> None:
+    branches = shop.propose(TWO_OVERLAYS | inventory, OVERRIDDEN_EDIT)
+    policies = yaml.safe_load(MANDATORY_RULE)["policies"] if inventory else ()
+
+    result = await plan_in_both(shop, database, branches, policies)
+
+    assert (result.code, result.risk) == (0, "review")
+    assert result.plans[0]["headline"].endswith("replicas 2 → 3 on deploy/base")
+    assert "No planned target gets this change" in result.comment
+
+
+@pytest.mark.parametrize(
+    "settings", ["exclude: [deploy/base]", "apps: {paths: {deploy/production: [prod]}}"]
+)
+async def test_the_inventory_can_establish_that_a_base_is_only_a_base(
+    shop: Shop, settings: str
+) -> None:
+    files = TWO_OVERLAYS | {"inventory.yaml": f"discovery: {{{settings}}}"}
+
+    assert (await plan(shop, files, OVERRIDDEN_EDIT)).risk == "none"
+
+
+async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> None:
+    template = CHART[TEMPLATE] + "{{ if .Values.north }}\n  paused: false\n{{ end }}"
+    files = CHART | {
+        TEMPLATE: template,
+        "chart/values-prod.yaml": "tag: stable",
+        "chart/north.yaml": "north: true",
+    }
+
+    result = await plan(shop, files, {TEMPLATE: template.replace("false", "true")})
+
+    assert result.plans[0]["headline"] == "web: paused false → true on chart/north.yaml"
+
+
+async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Shop) -> None:
+    files = CHART | {"chart/values-prod.yaml": "db: {host: b}"}
+    edits = {TEMPLATE: CHART[TEMPLATE] + "{{ .Values.db.host | trunc 0 }}"}
+
+    result = await plan(shop, files, edits)
+
+    assert (result.code, result.risk) == (0, "review")
+    assert "no longer renders on its own" in result.comment
