@@ -11,7 +11,8 @@ from foretell.discovery.questions import Question
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
-from foretell.discovery.workflows import HelmCommand, find_helm_commands, list_releases_of
+from foretell.discovery.workflows import find_helm_commands, list_releases_of
+from foretell.kubernetes.releases.ci_commands import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import map_strings
 from foretell.text.wording import join_names

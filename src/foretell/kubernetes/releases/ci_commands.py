@@ -1,0 +1,92 @@
+"""Read the `helm upgrade` and `helm install` commands of a repository's CI workflows.
+
+This searches text. It runs nothing and interprets no shell, so each variable becomes `*`:
+
+    helm upgrade web ./chart -f values-$STAGE.yaml --set image.tag=${{ github.sha }}
+
+gives the options `--values values-*.yaml` and `--set image.tag=*`.
+"""
+
+import posixpath
+import re
+import shlex
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.text.paths import join
+
+_WORKFLOW = re.compile(
+    r"(?:\.(?:github|gitea|forgejo|gitlab|circleci|buildkite|woodpecker)/.*"
+    r"|\.gitlab-ci|\.drone|azure-pipelines|bitbucket-pipelines)\.ya?ml|Jenkinsfile"
+)
+_SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")
+_WORD = re.compile(r"[\w./-]++")
+_COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
+_COMMAND = re.compile(
+    r"\bhelm3? ((?:-\S++ (?:[^-\s]\S*+ )?){0,3})(?:upgrade|install)\b"
+    r"((?>\\\r?\n|\n[ \t]*+(?=--?\w)|[^\n])*+)"
+)
+"""A command goes on after a backslash, and in a folded scalar on each line that has an option."""
+_VARIABLE = re.compile(r"\$\{\{.{0,200}?\}\}|\$\{[^{}]*+\}|\$\([^()]*+\)|\$\w++|<<[^<>]*+>>")
+_SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
+SET_OPTIONS = ("--set", "--set-string")
+_OPTIONS_WITH_VALUE = frozenset(
+    {"--values", "--namespace", *SET_OPTIONS, "--set-file", "--set-json", "--set-literal"}
+    | {"--version", "--timeout", "--repo", "--kube-context", "--kubeconfig", "--history-max"}
+    | {"--description", "--post-renderer", "--username", "--password", "--labels"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class HelmCommand:
+    """A command. `options` has the values of each long option, which may be secrets."""
+
+    release: str
+    chart: str
+    options: Mapping[str, Sequence[str]]
+
+    def may_install(self, directory: str) -> bool:
+        """Return whether the command's chart has the name of this directory, or may have it.
+
+        The command can run in any directory, or install a published copy of the chart.
+        """
+        name = posixpath.basename(join(self.chart))
+        return not name or fnmatchcase(posixpath.basename(directory), name)
+
+
+def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
+    """Yield the commands of the workflows, and of the scripts that they name."""
+    workflows = sorted(filter(_WORKFLOW.fullmatch, files.files))
+    words = {join(word) for path in workflows for word in _WORD.findall(files.read(path))}
+    scripts = sorted(filter(_SCRIPT.fullmatch, words & files.files))
+
+    for path in (*workflows, *scripts):
+        text = _VARIABLE.sub("*", _COMMENT_LINE.sub("", files.read(path)))
+        for arguments in _COMMAND.findall(text):
+            if command := _parse_command(" ".join(arguments)):
+                yield command
+
+
+def _parse_command(text: str) -> HelmCommand | None:
+    words: list[str] = []
+    with suppress(ValueError):  # YAML's own quote can end the command
+        lexer = shlex.shlex(re.sub(r"\\\r?\n", " ", text), posix=True, punctuation_chars=";&|")
+        lexer.whitespace_split = True
+        for word in lexer:
+            if word[:1] in (";", "&", "|"):
+                break
+            words.append(re.sub(r"\*+", "*", word))
+
+    positional, options, remaining = [], defaultdict[str, list[str]](list), iter(words)
+    for word in remaining:
+        name, has_value, value = word.partition("=")
+        name = _SHORT_OPTIONS.get(name, name)
+        if name in _OPTIONS_WITH_VALUE:
+            options[name] += re.split(r"(?<!\\),", value if has_value else next(remaining, ""))
+        elif not word.startswith("-"):
+            positional.append(word)
+    return HelmCommand(positional[0], positional[1], options) if positional[1:] else None
