@@ -59,7 +59,7 @@ class LineProposer:
         for command in commands:
             for release in list_releases_of(command, chart, self._files):
                 # Without values, it's probably a test of the chart, unless the chart has no others.
-                if release.files or (release.values and not guessed_files):
+                if release.files or (any(command.list_set_keys()) and not guessed_files):
                     first = releases.get((release.environment, ""), release)
                     if first.release_name != release.release_name:
                         release = replace(release, resource=release.release_name)

@@ -9,15 +9,11 @@ from typing import Any
 
 from foretell.discovery.names import is_stage, read_values_environment
 from foretell.discovery.target import DiscoveredTarget
-from foretell.errors import ForetellError, InvalidRequest
-from foretell.kubernetes.helm.render import merge_values
-from foretell.kubernetes.releases.ci_commands import SET_OPTIONS, HelmCommand, list_helm_commands
-from foretell.kubernetes.releases.required_values import make_stand_in
+from foretell.errors import ForetellError
+from foretell.kubernetes.releases.ci_commands import HelmCommand, list_helm_commands
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
-from foretell.text.nested import get_field
 from foretell.text.paths import join, list_parents
-from foretell.text.yaml.reading import load_documents
 
 _NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 _KEY = re.compile(r"\w++(?>\.\w++)*+")
@@ -61,7 +57,7 @@ def list_releases_of(
             if _NAME.fullmatch(command.release)
             else chart.release_name,
             namespace=namespace if _NAME.fullmatch(namespace) else "default",
-            values=_read_settings(command, [join(chart.path, "values.yaml"), *paths], files),
+            values=_read_switches(command),
         )
 
 
@@ -81,26 +77,12 @@ def _find_values_files(pattern: str, chart: str, files: RepositoryFiles) -> dict
     return {}
 
 
-def _read_settings(
-    command: HelmCommand, paths: Sequence[str], files: RepositoryFiles
-) -> dict[str, Any]:
-    """Return the switches of `--set`, and a placeholder for each value that no file has.
-
-    No other value is copied, because it may be a secret.
-    """
-    known: list[Any] = []
-    for path in paths:
-        with suppress(InvalidRequest):
-            known += (item.value for item in load_documents(files.read(path), source=path))
+def _read_switches(command: HelmCommand) -> dict[str, Any]:
+    """Return the values that `--set` makes true or false. Any other value may be a secret."""
     values: dict[str, Any] = {}
-    for assignment in (x for name in SET_OPTIONS for x in command.options.get(name, ())):
-        key, has_value, text = assignment.partition("=")
-        if not (has_value and _KEY.fullmatch(key)) or text.startswith("{"):
-            continue
-        keys = key.split(".")
-        if text in ("true", "false"):
+    for assignment in command.options.get("--set", ()):
+        key, _, text = assignment.partition("=")
+        if _KEY.fullmatch(key) and text in ("true", "false"):
             with suppress(ForetellError):
                 set_values(values, assignment, "--set")
-        elif all(get_field(layer, *keys) is None for layer in known):
-            values = merge_values(values, make_stand_in(keys))
     return values

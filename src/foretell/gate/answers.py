@@ -15,14 +15,12 @@ from foretell.discovery.answers import (
     declare_path,
     format_answer,
     merge_answers,
-    select_inline_values,
 )
 from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.gate.change import PlannedChange
 from foretell.model.commit import InventoryAnswers
-from foretell.model.context import merge_config
 from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
@@ -64,7 +62,6 @@ def _decode(answer: str) -> dict[str, Any]:
 
 def _list_settings(rollup: TargetRollup, doubt: Doubt) -> Iterator[Answer]:
     settings = _decode(doubt.answer)
-    settings.pop("values", None)  # they go into the target's line
     if config := {key: settings.pop(key) for key in _CLUSTER_KEYS if key in settings}:
         agent = rollup.agents[0].invocation.agent.name
         yield {"overrides": {f"agent:{agent}": {"jobAgentConfig": config}}}
@@ -93,7 +90,8 @@ def _propose_lines(
     declared: Container[str],
 ) -> dict[str, Any]:
     """Return the lines of the discovered targets that were planned on a guess, or fail with it."""
-    lines, values, failing = {}, defaultdict(list), defaultdict(list)
+    lines = {}
+    failing = defaultdict(list)
     for rollup in targets:
         if rollup.target.resource_identifier not in proposals:
             continue
@@ -102,19 +100,13 @@ def _propose_lines(
             has_failed = (
                 doubt.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING) and not doubt.subject
             )
-            missing = _decode(doubt.answer).get("values")
             is_guess = (path or ".") not in declared
-            if (has_failed and is_guess) or missing or doubt.reason in _ENDED_BY_LINE:
+            if (has_failed and is_guess) or doubt.reason in _ENDED_BY_LINE:
                 lines[path or "."] = line
-            if missing:
-                values[path or "."].append(missing)
             if has_failed and rollup.agents[0].invocation.agent.name == Tool.HELMFILE:
                 failing[path or "."].append(rollup.target.environment_name)
     for path, line in lines.items():
-        if values[path] and isinstance(line, Mapping):
-            merged = merge_config(*values[path], line.get("values", {}))
-            lines[path] = {**line, "values": select_inline_values(merged)}
         # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
-        elif UNNAMED_ENVIRONMENT in failing[path] and isinstance(line, list) and line[1:]:
+        if UNNAMED_ENVIRONMENT in failing[path] and isinstance(line, list) and line[1:]:
             lines[path] = [name for name in line if name != UNNAMED_ENVIRONMENT]
     return lines

@@ -134,7 +134,6 @@ DOUBTS: dict[str, tuple[dict[str, str], str, bool]] = {
     ),
     "only defaults": (OPTIONAL, TEMPLATE, False),
     "values of CI": (OPTIONAL | WORKFLOW, TEMPLATE, True),
-    "--set": (CHART | {"chart/values-prod.yaml": "", TEMPLATE: NIL}, TEMPLATE, True),
     "shared values": (
         CHART | {"chart/values-prod.yaml": "", "chart/values-common.yaml": "a: red"},
         "chart/values-common.yaml",

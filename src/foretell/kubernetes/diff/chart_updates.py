@@ -14,6 +14,7 @@ from foretell.model.doubt import Doubt, make_answer
 from foretell.model.result import Action, ResourceChange
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
+from foretell.text.wording import join_names
 
 APIS_ANSWER = make_answer(apiVersions=["v1"])
 KUBE_VERSION_ANSWER = make_answer(kubeVersion="1.34")
@@ -54,13 +55,16 @@ def assess_chart_updates(
         has_earlier_edits = OwnerChange(old_release, release).releases_earlier_edits
         if has_earlier_edits or len(before) != len(release.charts):
             updates.append(ChartUpdates(is_fully_shown=False))
-        diff = "".join(
-            change.diff or change.title
+        own_changes = [
+            change
             for change in changes
             if change.owner == release.owner and change.action is not Action.NO_OP
-        )
+        ]
+        diff = "".join(change.diff or change.title for change in own_changes)
         for old, new in zip(before, release.charts, strict=False):
-            if release.has_other_changes:  # the diff lacks the objects that other rows show
+            if doubts := tuple(_doubt_ci_values(old, new, own_changes)):
+                updates.append(ChartUpdates(is_fully_shown=False, doubts=doubts))
+            elif release.has_other_changes:  # the diff lacks the objects that other rows show
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
             elif (
                 lacks_values and not (diff or release.owner) and old.code_digest != new.code_digest
@@ -77,6 +81,33 @@ def assess_chart_updates(
         doubts=tuple(doubt for update in updates for doubt in update.doubts),
         has_unused_values=any(update.has_unused_values for update in updates),
     )
+
+
+def _doubt_ci_values(
+    old: ChartVersion, new: ChartVersion, changes: Sequence[ResourceChange]
+) -> Iterator[Doubt]:
+    """Yield a doubt for each template whose change may only show with the values that CI sets."""
+    old_dependencies = {item.template: item for item in old.ci_dependencies}
+    new_dependencies = {item.template: item for item in new.ci_dependencies}
+    has_unused_values = _changes_values(old, new) and not changes
+
+    for template, dependency in sorted((old_dependencies | new_dependencies).items()):
+        is_edited = old_dependencies.get(template) != new_dependencies.get(template)
+        if is_edited and old.code_digest != new.code_digest:
+            subject = f"the templates of the chart {new.name} change"
+        elif has_unused_values and dependency.is_conditional:
+            subject = f"the values of the chart {new.name} change"
+        else:
+            continue
+
+        # A deleted object has no file, so it may come from this template.
+        if not any(change.file.endswith(template) or not change.file for change in changes):
+            detail = (
+                f"{subject}, but {template} renders the same objects. It depends on "
+                f"{join_names(dependency.keys)}, which your CI passes with `--set`. To plan with "
+                "the real value, add it to `values` in the inventory"
+            )
+            yield Doubt(Reason.UNSEEN_CHANGE, detail)
 
 
 def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:

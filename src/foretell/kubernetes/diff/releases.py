@@ -123,6 +123,23 @@ class UnreadValue:
 
 
 @dataclass(frozen=True, slots=True)
+class ValueDependency:
+    """A template that reads values which CI passes with `--set`, and a plan doesn't know.
+
+    Attributes:
+        template: Its path in the chart.
+        keys: The values, such as `image.tag`.
+        is_conditional: The values may decide which of its other lines are rendered.
+        digest: Covers the code whose output depends on the values.
+    """
+
+    template: str
+    keys: tuple[str, ...]
+    is_conditional: bool
+    digest: str
+
+
+@dataclass(frozen=True, slots=True)
 class ValuesFingerprint:
     """Helm values, reduced to their `versions` and a `digest` of all the rest. Never show it."""
 
@@ -164,6 +181,7 @@ class ChartVersion:
     is_rendered_by_helm_4: bool = field(default=False, compare=False)
     asked_apis: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
     """The APIs that it asks the cluster for, or None if it may ask for any."""
+    ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether it asks the cluster something that the `other` version doesn't."""

@@ -321,12 +321,12 @@ class RowComparer:
         diff = await compare_target(self.tools, before, after, diff_config, target.context)
         result = diff.results[0]
         self._clusters.add(cluster, row, result, before, after)
+        if target.links_files and after:
+            result = _attach_source_files(result, row.sides[-1].objects, cluster)
         old, new = _list_own_releases(row, before), _list_own_releases(row, after)
         updates = assess_chart_updates(
             old, new, result.resources, lacks_values=target.context.lacks_values
         )
-        if target.links_files and after:
-            result = _attach_source_files(result, row.sides[-1].objects, cluster)
         notes = diff.notes
         if updates.has_unused_values and result.has_changes is False:
             notes = (*notes, "the Helm values change, but no object does")

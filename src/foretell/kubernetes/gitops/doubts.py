@@ -30,12 +30,14 @@ from foretell.kubernetes.sources.specs import (
     GapScope,
     Placeholder,
     RenderGap,
+    ValueOrigin,
     find_placeholders,
 )
 from foretell.model.doubt import Doubt, make_answer
 from foretell.model.result import compare_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
+from foretell.text.wording import join_with_and
 
 CURRENT_SIDE = "the current side: "
 _CHART_CODE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.tgz\Z")
@@ -80,7 +82,10 @@ def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
     doubts = list[Doubt]()
     for find in DOUBTS:
         doubts += find(pair, change)
-    return doubts
+
+    # Several gaps can lead to the same doubt. It isn't pre-existing if one of them is new.
+    repeated = {replace(doubt, is_standing=True) for doubt in doubts if not doubt.is_standing}
+    return [doubt for doubt in doubts if doubt not in repeated]
 
 
 # Gaps
@@ -91,16 +96,23 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     title = pair.source.title
     for gap in list_new_gaps(pair, change.pairs):
         is_deleted = gap.missing_input and gap.file in pair.changed_files
-        # No controller passes a value with `--set`, but the job that deploys a new chart may.
-        is_new_chart = pair.before is None and not pair.source.owner
-        may_come_from_job = gap.has_placeholder and is_new_chart
-        is_error = gap.is_error and not may_come_from_job
+        is_error = gap.is_error and not _may_come_from_ci(gap, pair)
         if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
-            yield _assume_placeholder(gap, title)
+            yield _assume_placeholder(gap, pair)
         else:
             yield Doubt(_get_reason(gap), gap.message, title, answer=gap.answer)
+
+
+def _may_come_from_ci(gap: RenderGap, pair: SourcePair) -> bool:
+    """Return whether the job that deploys a new source may supply a missing input.
+
+    That job may not be in the repository yet. Nothing supplies a value whose name is a typo.
+    """
+    if gap.missing_value and gap.missing_value.origin is ValueOrigin.UNKNOWN:
+        return False
+    return gap.has_placeholder and pair.before is None and not pair.source.owner
 
 
 def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
@@ -123,7 +135,7 @@ def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
             # Both sides have this error, but a recorded version was deployed, so it worked.
             yield Doubt(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and gap.file not in pair.changed_files:
-            yield replace(_assume_placeholder(gap, title), is_standing=True)
+            yield replace(_assume_placeholder(gap, pair), is_standing=True)
         else:
             prefix = "it fails with or without this change: " if gap.is_error else ""
             is_standing = _is_untouched(gap, pair, change) and not change.has_mandatory_rules
@@ -140,7 +152,7 @@ def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         return
     for gap in gaps:
         if gap.missing_input:
-            yield _assume_placeholder(gap, title)
+            yield _assume_placeholder(gap, pair)
         elif gap.lacks_objects or not gap.check:
             prefix = CURRENT_SIDE if gap.is_error else ""
             yield Doubt(_get_reason(gap), prefix + gap.message, title)
@@ -150,11 +162,17 @@ def _get_reason(gap: RenderGap) -> Reason:
     return Reason.OLD_ERROR if gap.is_error else gap.reason
 
 
-def _assume_placeholder(gap: RenderGap, title: str) -> Doubt:
+def _assume_placeholder(gap: RenderGap, pair: SourcePair) -> Doubt:
+    """Return the assumption for a gap. All missing Helm values of a source share one."""
+    title = pair.source.title
+    names = sorted({str(other.missing_value) for other in pair.gaps if other.missing_value})
+    if gap.missing_value and len(names) > 1:
+        detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
+        return Doubt(Reason.PLACEHOLDER, detail, title)
+
     cause = f"{gap.missing_input} isn't in git" if gap.missing_input else gap.message
     effect = "renders the chart without them" if gap.omits_values else "uses a placeholder"
-    answer = "" if title else gap.answer  # the inventory can't give values to an owner
-    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title, answer=answer)
+    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)
 
 
 def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:

@@ -1,7 +1,8 @@
 """What a walk finds out that changes how sources render, so that the walk has to be repeated.
 
 Any source can deploy a cluster Secret of Argo CD or a CRD, even one that depends on them. And only
-both renders together show which of Flux's variables can't be compared.
+both renders together show which of Flux's variables can't be compared, and which Helm values need a
+placeholder.
 """
 
 import re
@@ -18,7 +19,7 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath
+from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, ValueOrigin
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
@@ -36,6 +37,7 @@ class Knowledge:
     clusters: Sequence[list[ArgoCluster] | None]
     crd_apis: Sequence[Mapping[str, tuple[str, ...]]]
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    assumed_values: tuple[tuple[str, ...], ...] = ()
 
     @classmethod
     def from_configs(cls, contexts: Sequence[RenderContext]) -> Self:
@@ -46,14 +48,19 @@ class Knowledge:
         """Return the contexts with this knowledge."""
         informed = []
         for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True):
-            context = replace(context, unresolved_variables=self.unresolved_variables)
+            context = replace(
+                context,
+                unresolved_variables=self.unresolved_variables,
+                assumed_values=self.assumed_values,
+            )
             informed.append(replace(context, clusters=clusters, crd_apis=apis))
         return informed
 
     async def learn(self, pairs: SourcePairs, contexts: Sequence[RenderContext]) -> Self:
         """Return what is known after a walk. It's equal to this if the walk has found nothing."""
         hidden = self.unresolved_variables or _find_variables_to_hide(pairs)
-        knowledge = replace(self, unresolved_variables=hidden)
+        assumed = self.assumed_values or _find_values_to_assume(pairs)
+        knowledge = replace(self, unresolved_variables=hidden, assumed_values=assumed)
         renders = pairs.renders
         if any(map(asks_for_apis, renders)):
             apis = list(map(_list_apis, _list_known(pairs)))
@@ -119,6 +126,22 @@ def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
                 if pair.before.variable_sources.get(name, origin) != origin:
                     moved[pair.source.title].append(name)
     return dict(moved)
+
+
+def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
+    """Return the Helm values from CI for which only one side has a placeholder.
+
+    The diff would show a change from a default to the placeholder, although CI overrides both.
+    """
+    root = pairs.pairs[0]
+    if not (root.before and root.after):
+        return ()
+
+    paths = set[tuple[str, ...]]()
+    for render in root.renders:
+        values = (gap.missing_value for gap in render.gaps if gap.missing_value)
+        paths ^= {value.path for value in values if value.origin is ValueOrigin.CI}
+    return tuple(sorted(paths))
 
 
 def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:

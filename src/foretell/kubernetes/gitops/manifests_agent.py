@@ -89,6 +89,7 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
                 config.namespace,
                 (*map(GitPath, helm.values_files), helm.values),
                 deployer=HELM,
+                is_installed_by_ci=True,
             )
         values = {name: str(value) for name, value in config.substitute.items()}
         variables = Variables(values) if values else None

@@ -29,7 +29,7 @@ _DATA_FILE = re.compile(
 )
 _GLOB_OF_TOP_FOLDER = re.compile(rb"""Files\.Glob\s++["`]\*""")
 _LITERAL = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?' + rb"|'[^'\n]*+'?"
-_ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
+ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
 """Matches from `{{` to its `}}`. A string or a comment in between can have those braces too."""
 _GO_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*]|\*(?!/))*+(?:\*/(?: -)?\}\})?")
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
@@ -76,7 +76,7 @@ def fingerprint_chart(
         if is_code:
             parts.append((location, hashlib.sha256(content).hexdigest()))
             if name.startswith("templates/"):
-                text = b"" if name == "templates/NOTES.txt" else _remove_comments(content)
+                text = b"" if name == "templates/NOTES.txt" else remove_comments(content)
                 code[parts[-1]] = hashlib.sha256(text).hexdigest()
         if is_code or reads_files or name == "values.yaml":
             queries += (digest("query", location, x) for x in _find_queries(content, helpers))
@@ -90,7 +90,7 @@ def fingerprint_chart(
     return ChartFingerprint(digest("templates", sorted(parts)), tuple(queries), code_digest)
 
 
-def _remove_comments(template: bytes) -> bytes:
+def remove_comments(template: bytes) -> bytes:
     """Return a template without the comments of Go and YAML, and without empty lines."""
     lines, may_be_in_scalar = [], False
     for line in _GO_COMMENT.sub(b"", template).splitlines():
@@ -145,7 +145,7 @@ def _find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> It
         return
     if not (_QUERY.search(content) or helpers.intersection(_HELPER_CALL.findall(content))):
         return
-    for action in _ACTION.findall(content):
+    for action in ACTION.findall(content):
         code = action.strip(b"{- \t\r\n")
         asks = _QUERY.search(code) or helpers.intersection(_HELPER_CALL.findall(code))
         if asks and not code.startswith(b"/*"):

@@ -41,6 +41,7 @@ from foretell.kubernetes.helm.client import (
     get_helm,
 )
 from foretell.kubernetes.helm.config import HelmConfig
+from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
 from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint_values
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.revision import copy_with_revision
@@ -69,11 +70,6 @@ FIRST_UPGRADE_NOTE = (
 _RENDERED_AS_INSTALL_NOTE = (
     "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
 )
-_FAILED_ACTION = re.compile(r"execution error at \((?P<file>[^:()\s]++):(?P<line>\d{1,6}):")
-_NIL_POINTER = re.compile(
-    r'(?<![^\s])(?P<file>[^:\s]++):(?P<line>\d{1,6}):\d++:?\s++executing "[^"]{1,300}+" at '
-    r"<\$?\.Values\.(?P<path>[\w.]++)>:\s++nil pointer"
-)
 _INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
 _KUBECONFIG = "kubeconfig"
 _EXEC_KEYS = ("exec", "auth-provider")
@@ -83,16 +79,10 @@ _PERMANENT_ERRORS = ("unauthorized", "forbidden", "invalid configuration", "x509
 
 
 class ChartError(RendererError):
-    """helm can't render a chart.
-
-    `lacks_apis` means that the chart asks for the cluster's APIs. `position` is the template and
-    the line at which `required` or `fail` has stopped it, or at which it reads the value
-    `nil_path` from a map that doesn't exist.
-    """
+    """helm can't render a chart. `lacks_apis` means that the chart asks for the cluster's APIs."""
 
     lacks_apis = False
-    position: tuple[str, int] | None = None
-    nil_path: tuple[str, ...] = ()
+    failure = TemplateFailure()
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,19 +293,16 @@ class HelmRenderer:
                 get_name_patterns(compare),
                 [inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
             )
-            nil_pointer = _NIL_POINTER.search(error.message)
+            failure = read_failure(error.message)
             lacks_apis = inputs.chart.info.uses_capabilities and not (
-                inputs.api_versions or nil_pointer
+                inputs.api_versions or failure.nil_path
             )
-            failure = ChartError(
+            chart_error = ChartError(
                 f"{message} ({APIS_NOTE})" if lacks_apis else message, reason=error.reason
             )
-            failure.lacks_apis = lacks_apis
-            if nil_pointer:
-                failure.nil_path = tuple(nil_pointer["path"].split("."))
-            if position := nil_pointer or _FAILED_ACTION.search(error.message):
-                failure.position = position["file"], int(position["line"])
-            raise failure from None
+            chart_error.lacks_apis = lacks_apis
+            chart_error.failure = failure
+            raise chart_error from None
 
     async def render(self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart. Raises AgentRejected with helm's message.

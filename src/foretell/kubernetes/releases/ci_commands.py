@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.paths import join
@@ -33,9 +34,11 @@ _COMMAND = re.compile(
 """A command goes on after a backslash, and in a folded scalar on each line that has an option."""
 _VARIABLE = re.compile(r"\$\{\{.{0,200}?\}\}|\$\{[^{}]*+\}|\$\([^()]*+\)|\$\w++|<<[^<>]*+>>")
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
-SET_OPTIONS = ("--set", "--set-string")
+_SET_OPTIONS = ("--set", "--set-string", "--set-file", "--set-json", "--set-literal")
+_SET_KEY = re.compile(r"[\w-]++(?>\.[\w-]++(?!\*))*+(?=[^=]*+=)")
+"""Matches the start of a key, up to a list index or a variable."""
 _OPTIONS_WITH_VALUE = frozenset(
-    {"--values", "--namespace", *SET_OPTIONS, "--set-file", "--set-json", "--set-literal"}
+    {"--values", "--namespace", *_SET_OPTIONS}
     | {"--version", "--timeout", "--repo", "--kube-context", "--kubeconfig", "--history-max"}
     | {"--description", "--post-renderer", "--username", "--password", "--labels"}
 )
@@ -56,6 +59,33 @@ class HelmCommand:
         """
         name = posixpath.basename(join(self.chart))
         return not name or fnmatchcase(posixpath.basename(directory), name)
+
+    def list_set_keys(self) -> Iterator[tuple[str, ...]]:
+        """Yield the path of each value that the command sets, such as `("image", "tag")`."""
+        for option in _SET_OPTIONS:
+            for assignment in self.options.get(option, ()):
+                if key := _SET_KEY.match(assignment):
+                    yield tuple(key[0].split("."))
+
+
+def find_set_keys(root: Path, directory: str, chart_name: str) -> list[tuple[str, ...]]:
+    """Return the values that any CI command may pass to a chart with `--set`.
+
+    Args:
+        root: The checkout of one revision.
+        directory: The chart's path in that checkout.
+    """
+    files = RepositoryFiles([root])
+    keys = set[tuple[str, ...]]()
+    for command in list_helm_commands(files):
+        path = join(command.chart)
+        if join(path, "Chart.yaml") in files.files:
+            is_for_chart = path == join(directory)
+        else:
+            is_for_chart = command.may_install(directory) or command.may_install(chart_name)
+        if is_for_chart:
+            keys.update(command.list_set_keys())
+    return sorted(keys)
 
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:

@@ -1,12 +1,11 @@
 """Render a Helm release, with its post-renderers."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
-from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
@@ -16,38 +15,37 @@ from foretell.kubernetes.helm.render import (
     ChartError,
     HelmInputs,
     HelmOutput,
-    merge_values,
 )
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
+from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.kustomization import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
+from foretell.kubernetes.releases.ci_commands import find_set_keys
 from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
 from foretell.kubernetes.releases.objects import read_inputs, read_release_output
-from foretell.kubernetes.releases.required_values import (
-    find_nil_values,
-    find_required_value,
-    make_stand_in,
-)
+from foretell.kubernetes.releases.placeholders import render_with_placeholders
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
 from foretell.kubernetes.sources.specs import (
+    PLACEHOLDER_PREFIX,
     EncryptedValues,
     GapScope,
     GitPath,
     Release,
     RemoteChart,
     RenderGap,
-    make_placeholder_gap,
 )
-from foretell.model.doubt import Doubt, make_answer
+from foretell.model.digest import digest
+from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
 from foretell.system.tree import safe_join
+from foretell.text.nested import get_field
 
 _MAX_POST_RENDERERS = 20
-_MAX_REQUIRED_VALUES = 10
 _OUTDATED_DEPENDENCY = RenderGap(
     "a chart has an outdated dependency, which `helm dependency build` would replace",
     Reason.OUTDATED_DEPENDENCY,
@@ -81,7 +79,13 @@ class ReleaseRenderer(Renderer[Release]):
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
         inputs = await _read_inputs(context, source)
-        inputs, rendered, missing = await _run_helm(context, source, inputs)
+        ci_keys = await _find_ci_keys(context, source, inputs.chart)
+        attempt = await render_with_placeholders(context, source, inputs, ci_keys)
+        if attempt.output is None:
+            return RenderResult(gaps=attempt.gaps)
+
+        inputs = attempt.inputs
+        rendered = attempt.output
         chart = inputs.chart
         output = await run_isolated(read_release_output, rendered.text, source, chart)
         if rendered.second_render not in (None, rendered.text):
@@ -98,7 +102,11 @@ class ReleaseRenderer(Renderer[Release]):
             is_random=output.second_render is not None,
             is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
         )
-        gaps = [*output.gaps, *missing, *await _list_encrypted_files(context, source)]
+        if ci_keys:
+            dependencies = await run_isolated(find_value_dependencies, chart, ci_keys)
+            version = replace(version, ci_dependencies=dependencies)
+
+        gaps = [*output.gaps, *attempt.gaps, *await _list_encrypted_files(context, source)]
         if chart.may_deploy_other_dependencies:
             gaps.append(_OUTDATED_DEPENDENCY)
         return replace(
@@ -122,42 +130,25 @@ async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
 
 
-async def _run_helm(
-    context: RenderContext, release: Release, inputs: HelmInputs
-) -> tuple[HelmInputs, HelmOutput, list[RenderGap]]:
-    """Render a chart, with a placeholder for each value that it requires and doesn't get.
-
-    Return the inputs with the placeholders, helm's output, and a gap for each placeholder.
-    """
-    gaps: list[RenderGap] = []
-    first_error = None
-    while True:
-        try:
-            return inputs, await context.run_helm(inputs), gaps
-        except ChartError as error:
-            first_error, paths = first_error or error, []
-            # No controller passes a value with `--set`, but a job that runs helm may.
-            may_be_set = release.deployer == HELM or not error.nil_path
-            if may_be_set and context.base and len(gaps) < _MAX_REQUIRED_VALUES:
-                paths = await _find_missing_values(context, inputs, error)
-            if not paths:
-                raise first_error from None  # a later one may be due to a placeholder
-            for path in paths:
-                gap = make_placeholder_gap(error.message, f"the value {'.'.join(path)}")
-                gaps.append(replace(gap, answer=make_answer(values=make_stand_in(path))))
-                inputs = replace(inputs, values=merge_values(inputs.values, make_stand_in(path)))
-
-
-async def _find_missing_values(
-    context: RenderContext, inputs: HelmInputs, error: ChartError
-) -> list[tuple[str, ...]]:
-    run_isolated, chart, position = context.tools.isolation.run, inputs.chart, error.position
-    if position is None:
+async def _find_ci_keys(context: RenderContext, release: Release, chart: Chart) -> list[ValuePath]:
+    """Return the values that this revision's CI passes with `--set`, and the inventory doesn't."""
+    origin = release.chart
+    if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
         return []
-    if error.nil_path:
-        return await run_isolated(find_nil_values, chart, position, error.nil_path)
-    path = await run_isolated(find_required_value, chart, position, inputs.computed_values)
-    return [path] if path else []
+
+    arguments = context.root, origin.path, chart.info.name
+    keys = await context.shared_state.fetches.get_or_create(
+        digest("ci-keys", context.plan_id, repr(arguments)),
+        lambda: context.tools.isolation.run(find_set_keys, *arguments),
+    )
+    configured = [layer for layer in release.values if isinstance(layer, Mapping)]
+    return [key for key in keys if not any(_has_real_value(layer, key) for layer in configured)]
+
+
+def _has_real_value(values: Mapping[str, object], key: ValuePath) -> bool:
+    """A placeholder that was copied from a report into the inventory is still an assumption."""
+    value = get_field(values, *key)
+    return value is not None and not str(value).startswith(PLACEHOLDER_PREFIX)
 
 
 async def _render_variants(

@@ -164,6 +164,8 @@ class RenderContext:
     plan_id: str = ""
     compare: CompareSettings = COMPARE_ALL
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    assumed_values: tuple[tuple[str, ...], ...] = ()
+    """The Helm values from CI that get a placeholder on both sides, because one side needs it."""
     clusters: Sequence[ArgoCluster] | None = None
     assumes_sources: bool = False
     """Whether other branches and tags of the planned repository are read from `root` too."""
@@ -201,6 +203,7 @@ class RenderContext:
             self.plan_id,
             self.settings_key,
             encode((str(self.root), self.compare, source, self.cluster_apis)),
+            self.assumed_values,
             self.finds_random_values,
             self.tracks_origins and not isinstance(source, Release),
             self.own_chart and (self.own_chart.url.user, self.own_chart.url.password),

@@ -47,6 +47,28 @@ class GapScope(StrEnum):
     """Only what the gap's `fingerprint` covers."""
 
 
+class ValueOrigin(StrEnum):
+    """The evidence that a deployment supplies a Helm value which isn't in git."""
+
+    CI = "ci"
+    """A CI command passes it with `--set`."""
+    DECLARED = "declared"
+    """The template calls it `required`, or another values file of the chart sets it."""
+    UNKNOWN = "unknown"
+    """There is none, so its name may be a typo."""
+
+
+@dataclass(frozen=True, slots=True)
+class MissingValue:
+    """A Helm value without which a chart fails."""
+
+    path: tuple[str, ...]
+    origin: ValueOrigin
+
+    def __str__(self) -> str:
+        return ".".join(self.path)
+
+
 @dataclass(frozen=True, slots=True)
 class RenderGap:
     """Why the render of one source is incomplete, on one side.
@@ -75,6 +97,8 @@ class RenderGap:
     error: ForetellError | None = field(default=None, compare=False, repr=False)
     missing_input: str = ""
     """What isn't in git, such as "the value image.tag"."""
+    missing_value: MissingValue | None = None
+    """Set if the missing input is a Helm value."""
     has_placeholder: bool = False
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
     hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
@@ -247,6 +271,8 @@ class Release:
     has_variants: bool = False
     """Whether it's also rendered the other way, as an install or an upgrade, for the rules."""
     pulls_dependencies: bool = True
+    is_installed_by_ci: bool = False
+    """Whether no known deployer has it, so that the repository's CI may pass it more values."""
 
     @property
     def location(self) -> GitPath | RemoteChart:

@@ -1,0 +1,130 @@
+"""Find the templates of a chart that depend on some given values.
+
+A plan doesn't know the values that CI passes with `--set`. That is harmless where a template only
+prints such a value, but not where the value decides what else is rendered:
+
+    image: web:{{ .Values.image.tag }}        prints it: an edit elsewhere shows in the diff
+    {{ if eq .Values.stage "prod" }}          passes it on: an edit below may not show
+
+This reads the templates' text, together with the helpers that they include.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from foretell.kubernetes.diff.releases import ValueDependency
+from foretell.kubernetes.helm.chart import Chart, read_loaded_files
+from foretell.kubernetes.helm.fingerprint import ACTION, remove_comments
+from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.model.digest import digest
+from foretell.text.paths import find_reachable
+
+_REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
+_PASSES_ON = re.compile(
+    rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary)\b|\$\w++ *+:?="
+)
+_DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
+_STRING = re.compile(rb'"([^"\n]{1,200}+)"')
+_SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
+_MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
+
+
+@dataclass(frozen=True, slots=True)
+class _Use:
+    """One `{{ … }}` action that reads some of the values."""
+
+    action: bytes
+    paths: frozenset[ValuePath]
+
+    @property
+    def passes_on(self) -> bool:
+        """Whether a condition, a variable or a helper gets the values, and not only the output."""
+        return bool(_PASSES_ON.search(self.action))
+
+
+class ChartTemplates:
+    """The templates of a chart. `files` has the chart's files by their path in it."""
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        self._files = files
+        # What a template can name in a string: a helper for `include`, or a file for `tpl`.
+        self._includable = {name: text for name, text in files.items() if b"{{" in text}
+        for text in files.values():
+            _, *parts = _DEFINITION.split(text)
+            for name, body in zip(parts[::2], parts[1::2], strict=True):
+                self._includable[name.decode(errors="replace")] = body
+
+    def find_dependencies(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
+        """Return an entry for each template that renders objects and reads one of the values."""
+        dependencies = []
+        for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
+            code = self._expand(name)
+            uses = _find_uses(code, name, paths)
+            if not uses:
+                continue
+
+            passed_on = [use for use in uses if use.passes_on]
+            affected = code if passed_on else b"".join(use.action for use in uses)
+            keys = {".".join(path) for use in passed_on or uses for path in use.paths}
+            dependencies.append(
+                ValueDependency(
+                    template=name,
+                    keys=tuple(sorted(keys)),
+                    is_conditional=bool(passed_on),
+                    digest=digest("dependency", affected.decode(errors="replace")),
+                )
+            )
+        return dependencies
+
+    def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
+        """Return the values that one line of a template reads, also through a helper."""
+        text = b"".join(self._files.get(name, b"").split(b"\n")[line - 1 : line])
+        uses = _find_uses(self._add_included(text), name, paths)
+        return {path for use in uses for path in use.paths}
+
+    def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
+        """Return the values that can affect other lines of a template than those that read them."""
+        uses = _find_uses(self._expand(name), name, paths)
+        return {path for use in uses if use.passes_on for path in use.paths}
+
+    def _expand(self, name: str) -> bytes:
+        """Return a template without its comments, followed by all that it includes."""
+        return remove_comments(self._add_included(self._files.get(name, b"")))
+
+    def _add_included(self, text: bytes) -> bytes:
+        def list_included(name: str) -> Iterable[str]:
+            strings = _STRING.findall(self._includable.get(name, text))
+            names = (string.decode(errors="replace") for string in strings)
+            return (other for other in names if other in self._includable)
+
+        included = sorted(find_reachable("", list_included) - {""})
+        return b"\n".join([text, *(self._includable[name] for name in included)])
+
+
+def find_value_dependencies(
+    chart: Chart, paths: Sequence[ValuePath]
+) -> tuple[ValueDependency, ...]:
+    """Read a chart's files, and return the templates that depend on one of the values."""
+    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependencies(paths))
+
+
+def list_subcharts(template: str) -> list[str]:
+    """Return the keys under which a template gets its values: `db` for `charts/db/templates/a`."""
+    return _SUBCHART.findall(template)
+
+
+def _find_uses(code: bytes, template: str, paths: Sequence[ValuePath]) -> list[_Use]:
+    subcharts = list_subcharts(template)
+    uses = []
+    for action in ACTION.findall(code):
+        read = set[ValuePath]()
+        for reference in _REFERENCE.findall(action):
+            keys = tuple(reference.decode().split(".")[1:])
+            if keys[:1] != ("global",):
+                keys = (*subcharts, *keys)
+            # Reading a map reads all values in it, and `--set a=…` can set a list or a map too.
+            read.update(path for path in paths if path[: len(keys)] == keys[: len(path)])
+        if read:
+            uses.append(_Use(action, frozenset(read)))
+    return uses

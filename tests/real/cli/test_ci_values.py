@@ -1,0 +1,202 @@
+"""A plan knows the keys that CI passes with `--set`, but not their values."""
+
+import json
+
+import pytest
+
+from tests.canary import assert_absent
+from tests.ci_jobs import Edits
+from tests.everyday.plans import Run, Shop
+from tests.everyday.server import plan_in_both
+
+TEMPLATE = "chart/templates/web.yaml"
+WORKFLOW = ".github/workflows/deploy.yml"
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata:\n  color: red\n"
+ONLY_IN_PROD = '{{ if eq .Values.stage "prod" }}\n  size: small\n{{ end }}\n'
+REQUIRES_KEY = CONFIG_MAP + "  key: {{ required `it` .Values.key }}\n"
+CHART = {
+    "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
+    "chart/values.yaml": "{image: {tag: latest}, stage: dev}",
+    "chart/values-prod.yaml": "",
+}
+
+
+def workflow(*keys: str) -> dict[str, str]:
+    options = " ".join(f"--set {key}=canary-Zq81-$VALUE" for key in keys)
+    return {WORKFLOW: f"steps:\n  - run: helm upgrade --install web ./chart {options}\n"}
+
+
+async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+    result = await shop.plan_pull_request(shop.propose({**CHART, **files}, edits), "--no-validate")
+    assert_absent("canary-Zq81", result.text)
+    return result
+
+
+async def plan_edit(shop: Shop, files: Edits, lines: str, old: str = "red") -> Run:
+    """Plan a change of one word in a template that ends with these lines."""
+    template = CONFIG_MAP + lines
+    edit = template.replace(f": {old}", ": new")
+    return await plan(shop, {**files, TEMPLATE: template}, {TEMPLATE: edit})
+
+
+def list_assumptions(result: Run) -> str:
+    return " ".join(text for target in result.targets for text in target["assumptions"])
+
+
+async def test_a_value_with_a_default_adds_no_warning(shop: Shop) -> None:
+    result = await plan_edit(shop, workflow("image.tag"), "  tag: {{ .Values.image.tag }}")
+
+    assert len(result.changes) == 1
+    assert not result.messages.strip()
+    assert "placeholder" not in result.text
+
+
+@pytest.mark.parametrize("helm", ["helm3", "helm4"])
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "  key: {{ .Values.db.key }}",
+        "  key: {{ (.Values.db).key | b64enc }}",
+        "{{ $db := .Values.db | default dict }}\n  key: {{ $db.key | b64enc }}",
+        "{{ if not .Values.db }}\n{{ fail `set the key` }}\n{{ end }}",
+    ],
+    ids=["nil pointer", "function", "variable", "fail"],
+)
+async def test_a_value_that_the_chart_needs_gets_a_placeholder(
+    shop: Shop, real_program, helm: str, lines: str
+) -> None:
+    shop.monkeypatch.setenv("FORETELL_HELM", str(real_program(helm)))
+
+    result = await plan_edit(shop, workflow("db.key", "db.other", "image.tag"), lines)
+
+    assert (result.code, result.risk, len(result.changes)) == (0, "review", 1)
+    assert "the value db." in list_assumptions(result)
+    assert "image.tag" not in list_assumptions(result)
+    assert "```yaml" not in result.comment
+
+
+async def test_a_value_that_the_schema_requires_gets_a_placeholder(shop: Shop) -> None:
+    schema = {"chart/values.schema.json": json.dumps({"required": ["key"]})}
+
+    result = await plan_edit(shop, workflow("key") | schema, "")
+
+    assert (result.risk, len(result.changes)) == ("review", 1)
+
+
+async def test_all_of_many_required_values_are_listed(shop: Shop) -> None:
+    keys = [f"key{number}" for number in range(12)]
+    lines = "".join(f"  {key}: {{{{ required `it` .Values.{key} }}}}\n" for key in keys)
+
+    result = await plan_edit(shop, workflow(*keys), lines)
+
+    assert (result.code, len(result.changes)) == (0, 1)
+    assert all(key in list_assumptions(result) for key in keys)
+
+
+@pytest.mark.parametrize(("new_keys", "code"), [(["key"], 0), ([], 1)])
+async def test_a_new_value_needs_the_workflow_of_its_own_revision(
+    shop: Shop, database: str, new_keys: list[str], code: int
+) -> None:
+    edits = {TEMPLATE: CONFIG_MAP + "  key: {{ .Values.key | b64enc }}"}
+    files = CHART | workflow("image.tag") | {TEMPLATE: CONFIG_MAP}
+    branches = shop.propose(files, edits | workflow("image.tag", *new_keys))
+
+    assert (await plan_in_both(shop, database, branches)).code == code
+
+
+async def test_a_placeholder_that_only_one_side_needs_invents_no_change(shop: Shop) -> None:
+    template = CONFIG_MAP + "  tag: {{ required `a tag` .Values.image.tag }}"
+    files = workflow("image.tag") | {TEMPLATE: template}
+
+    result = await plan(shop, files, {"chart/values.yaml": "image: {tag: ''}"})
+
+    assert result.code == 0
+    assert "ConfigMap" not in [change["kind"] for change in result.changes]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "{{ if not (hasPrefix `v` .Values.key) }}\n{{ fail `not a version` }}\n{{ end }}",
+        "  new: {{ semverCompare `>1` .Values.key | quote }}",
+    ],
+)
+async def test_a_failure_that_a_placeholder_may_cause_does_not_block(shop: Shop, line: str) -> None:
+    files = workflow("key") | {TEMPLATE: REQUIRES_KEY}
+
+    result = await plan(shop, files, {TEMPLATE: REQUIRES_KEY + line})
+
+    assert (result.code, result.risk) == (0, "unknown")
+
+
+@pytest.mark.parametrize("line", [" a: b\nc", "  a: {{ .Values.imgae.tag }}", "{{ if }}"])
+async def test_another_failure_beside_a_placeholder_still_blocks(shop: Shop, line: str) -> None:
+    files = workflow("key") | {TEMPLATE: REQUIRES_KEY}
+
+    result = await plan(shop, files, {TEMPLATE: REQUIRES_KEY + line})
+
+    assert result.risk == "blocked"
+
+
+@pytest.mark.parametrize(
+    ("values", "risk"),
+    [("{}", "unknown"), ("{stage: placeholder-stage}", "unknown"), ("{stage: prod}", "review")],
+)
+async def test_an_edit_behind_a_value_from_ci_is_unknown_until_it_is_configured(
+    shop: Shop, values: str, risk: str
+) -> None:
+    line = f"chart: {{environments: [prod], values: {values}}}"
+    files = workflow("stage") | {"inventory.yaml": f"discovery: {{apps: {{paths: {{{line}}}}}}}"}
+
+    result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
+
+    assert result.risk == risk
+    assert bool(result.changes) is (risk == "review")
+
+
+async def test_a_diff_in_another_template_does_not_hide_such_an_edit(shop: Shop) -> None:
+    other = CONFIG_MAP.replace("web", "other")
+    helper = '{{ define "isProd" }}{{ if eq .Values.stage "prod" }}yes{{ end }}{{ end }}'
+    files = workflow("stage") | {
+        TEMPLATE: CONFIG_MAP + '{{ if include "isProd" . }}\n  size: small\n{{ end }}',
+        "chart/templates/_helpers.tpl": helper,
+        "chart/templates/other.yaml": other,
+    }
+    edits = {
+        TEMPLATE: files[TEMPLATE].replace("small", "large"),
+        "chart/templates/other.yaml": other.replace("red", "blue"),
+    }
+
+    result = await plan(shop, files, edits)
+
+    assert (result.risk, len(result.changes)) == ("unknown", 1)
+
+
+async def test_an_edit_that_does_not_depend_on_a_printed_value_has_no_changes(shop: Shop) -> None:
+    lines = "  tag: {{ .Values.image.tag }}\n{{ if false }}\n  size: small\n{{ end }}"
+
+    result = await plan_edit(shop, workflow("image.tag"), lines, old="small")
+
+    assert result.plans[0]["headline"] == "No changes"
+
+
+@pytest.mark.parametrize(
+    ("reference", "files", "code"),
+    [
+        (".Values.imgae.tag", {}, 1),
+        ("required `a host` .Values.db.host", {}, 0),
+        (".Values.db.host", workflow("db.host"), 0),
+        (".Values.db.host", {"chart/ci/test.yaml": "db: {host: a}"}, 0),
+    ],
+    ids=["typo", "required", "set by CI", "in a values file"],
+)
+async def test_a_new_chart_gets_no_placeholder_for_a_typo(
+    shop: Shop, reference: str, files: dict[str, str], code: int
+) -> None:
+    edits = CHART | files | {TEMPLATE: CONFIG_MAP + f"  key: {{{{ {reference} }}}}"}
+    branches = shop.propose({"README.md": ""}, edits)
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.code == code
+    assert ("templates/web.yaml:6" in result.comment) is bool(code)
