@@ -149,6 +149,18 @@ class VersionNotFound(AgentRejected):
     """A chart or an artifact has no such version, so the deployer fails too."""
 
 
+class MissingPath(AgentRejected):
+    """A source refers to a file or directory that the repository doesn't have.
+
+    Attributes:
+        path: Relative to the repository's root.
+        is_ignored: A `.gitignore` excludes it, so a build step may create it.
+    """
+
+    path = ""
+    is_ignored = False
+
+
 class NotRenderable(AgentRejected):
     """A source may be valid, but can't be rendered here. Its changes are unknown, for `doubt`."""
 

@@ -12,6 +12,7 @@ from foretell.discovery.answers import declare_path
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.inventory import describe_targets
+from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
 from foretell.discovery.proposals import describe_path
 from foretell.discovery.references import simplify
@@ -164,8 +165,10 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
         path = source.guess.path
         line = describe_path([other.guess for other in sources if other.guess.path == path])
         answer = source.answer or make_answer(**declare_path(path, line))
-        assumption = Assumption(source.kind, source.assumption, answer)
-        assumptions[source.target.identifier] = assumption
+        is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
+        assumptions[source.target.identifier] = Assumption(
+            source.kind, source.assumption, answer, is_probably_undeployed=is_undeployed
+        )
     return assumptions
 
 

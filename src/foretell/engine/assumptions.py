@@ -1,7 +1,8 @@
 """Add what was assumed about a target to its outcome, before anything judges that (ADR 41).
 
-An assumed render can show a change, but proves nothing. So its errors and findings don't block, and
-it's incomplete input for a mandatory rule. `gate/assumptions.py` decides what to assume.
+An assumed render can show a change, but proves nothing. So its findings don't block, and it's
+incomplete input for a mandatory rule. An error blocks only if no deployer could avoid it.
+`gate/assumptions.py` decides what to assume.
 """
 
 from collections.abc import Sequence
@@ -9,7 +10,15 @@ from dataclasses import replace
 
 from foretell.engine.store.rows import FinalStatus
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Assumption, AssumptionKind, Doubt, is_unknown, make_answer
+from foretell.model.doubt import (
+    Assumption,
+    AssumptionKind,
+    Doubt,
+    describe_doubts,
+    is_unknown,
+    make_answer,
+)
+from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.result import Done, Kind, KindResult, SourceUse, Status
 from foretell.model.revision import is_pinned
 from foretell.model.rollup import CRASH_REASONS
@@ -57,6 +66,8 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         return done
     if done.failure:
         done = _excuse_failure(done)
+        if not assumption.is_probably_undeployed:
+            done = _report_certain_errors(done, context)
     if assumption.kind is AssumptionKind.THIS_REVISION:
         owners = [use for use in done.uses if use.has_other_source and use.owner]
         detail = describe_sources(owners) if owners else assumption.detail
@@ -82,6 +93,20 @@ def _excuse_failure(done: Done) -> Done:
         doubts += (Doubt(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
     results = [replace(result, has_changes=result.has_changes or None) for result in done.results]
     return replace(done, results=tuple(results), doubts=doubts, failure="", notes=())
+
+
+def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
+    """Add a finding for each certain error. Unlike a failure, a finding can be overridden."""
+    severity = dict(context.compare.checks).get(Check.RENDER_ERROR, Severity.FAILS)
+    if severity is None:
+        return done
+
+    errors = describe_doubts(doubt for doubt in done.doubts if doubt.is_certain)
+    findings = [Finding(severity, Check.RENDER_ERROR.value, "", "", error) for error in errors]
+
+    first, *others = done.results
+    first = replace(first, findings=sort_findings((*first.findings, *findings)))
+    return replace(done, results=(first, *others))
 
 
 def describe_sources(owners: Sequence[SourceUse]) -> str:

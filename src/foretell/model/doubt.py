@@ -49,6 +49,8 @@ class Doubt:
     is_standing: bool = False
     answer: str = field(default="", compare=False)
     """The settings that would end it, from `make_answer`, or "" if none can."""
+    is_certain: bool = field(default=False, compare=False)
+    """For a new error: whether no deployer could avoid it."""
 
     @property
     def is_assumption(self) -> bool:
@@ -83,6 +85,8 @@ class Assumption:
     kind: AssumptionKind
     detail: str
     answer: str = ""
+    is_probably_undeployed: bool = False
+    """Whether the target is something like an example, so that not even a certain error blocks."""
 
 
 def make_answer(**settings: object) -> str:

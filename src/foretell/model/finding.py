@@ -21,6 +21,10 @@ class Severity(StrEnum):
 class Check(StrEnum):
     """The name of a check. Its docstring tells users what to do, in docs/reference/findings.md."""
 
+    RENDER_ERROR = "render-error"
+    """The change breaks a source whose deployer is unknown, in a way that no deployer could
+    repair. For example, a kustomization lists a file that doesn't exist. Fix the error. If nothing
+    deploys the source, list its path under `discovery.apps` with no environments."""
     REFUSED = "refused"
     """The API server refuses the object. Correct the field that the message names. If a feature
     gate could allow the field, that's a `note`."""

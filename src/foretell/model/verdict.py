@@ -14,7 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt
-from foretell.model.finding import Finding, Severity
+from foretell.model.finding import Check, Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
     NOT_OVERRIDABLE,
@@ -209,15 +209,19 @@ def judge_findings(
 ) -> tuple[Verdict, ...]:
     """Return a mandatory denial for each check with a finding that fails. An admin can override.
 
-    What was rendered with a placeholder or without its real owner proves nothing, so its findings
-    deny nothing.
+    A render with a placeholder or without its real deployer proves nothing, so its findings don't
+    deny. The exception is an error that occurs with any deployer.
     """
-    if any(doubt.is_assumption and doubt.reason is not Reason.REPAIRED for doubt in doubts):
-        return ()
+    is_assumed = any(
+        doubt.is_assumption and doubt.reason is not Reason.REPAIRED for doubt in doubts
+    )
+
     messages = defaultdict[str, list[str]](list)
     for finding in (finding for result in results for finding in result.findings):
-        if finding.severity is Severity.FAILS:
+        is_proven = not is_assumed or finding.check == Check.RENDER_ERROR
+        if finding.severity is Severity.FAILS and is_proven:
             messages[finding.check].append(finding.message)
+
     return tuple(
         Verdict(
             FINDINGS_POLICY,

@@ -15,6 +15,7 @@ from foretell.model.result import Action, Effect, Impact, ResourceChange, Status
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
 from foretell.report.doubts import explain_doubt, list_open_doubts
+from foretell.report.edits import has_render_finding
 from foretell.report.findings import (
     LOSES_DATA,
     FindingLine,
@@ -195,6 +196,8 @@ def _list_doubts(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fi
             for x in list_open_doubts(rollup)
             if not is_errored or x.reason is not Reason.NEW_ERROR
         ]
+        if has_render_finding(rollup):
+            doubts = [doubt for doubt in doubts if not doubt.is_certain]
         doubts += (x for x in rollup.doubts if x.is_assumption and not x.is_standing)
         for doubt in doubts:
             key = Doubt(doubt.reason, doubt.detail)

@@ -275,6 +275,11 @@ def fails_on_assumption(rollup: TargetRollup) -> bool:
     return has_new_error and rollup.status is Status.COMPLETED
 
 
+def has_render_finding(rollup: TargetRollup) -> bool:
+    """Return whether a finding already reports the target's certain render errors."""
+    return any(finding.check == Check.RENDER_ERROR for finding in rollup.findings)
+
+
 def is_blocked(rollup: TargetRollup) -> bool:
     """Return whether a rule blocks the target."""
     return any(verdict.blocks for verdict in rollup.verdicts)

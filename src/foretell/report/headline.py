@@ -28,7 +28,7 @@ from foretell.reasons import Reason
 from foretell.report.alerts import loses_data
 from foretell.report.applications import ApplicationChange
 from foretell.report.doubts import name_cause
-from foretell.report.edits import fails_on_assumption, is_unknown
+from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
 from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.report.places import Places, format_code, is_stack, join_applications, quote_name
 from foretell.report.sentences import format_update, is_named_by, name_field
@@ -313,7 +313,12 @@ class _Writer:
                 self._say(hits, "breaks", "break").with_status(DisplayStatus.DELETES), count
             )
         # Such a source may not be deployed at all, so its error doesn't block.
-        if failing := list(filter(fails_on_assumption, self._targets)):
+        failing = [
+            rollup
+            for rollup in self._targets
+            if fails_on_assumption(rollup) and not has_render_finding(rollup)
+        ]
+        if failing:
             headline = self._say([(rollup, None) for rollup in failing], "can't be rendered")
             yield _Problem(headline.with_status(DisplayStatus.ERRORED))
         refused = [(x, change) for x in self._targets for change in list_unexplained_refusals(x)]

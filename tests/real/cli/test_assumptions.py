@@ -264,10 +264,48 @@ def test_files_that_nothing_would_deploy_need_no_cover(plan: Plan) -> None:
     ],
     ids=["unread", "plug-in", "ownerless"],
 )
-def test_an_error_is_shown_and_does_not_block(plan: Plan, files: dict[str, str], path: str) -> None:
+def test_a_certain_error_is_a_finding(plan: Plan, files: dict[str, str], path: str) -> None:
     code, (target,), _ = plan(files, {path: "resources: [missing.yaml]"})
-    assert (code, target["hasChanges"], bool(target["assumptions"])) == (0, None, True)
-    assert "missing.yaml doesn't exist" in target["message"]
+
+    assert (code, target["hasChanges"], bool(target["assumptions"])) == (3, None, True)
+    (finding,) = target["findings"]
+    assert (finding["severity"], finding["check"]) == ("fails", "render-error")
+    assert "missing.yaml doesn't exist" in finding["message"]
+
+
+@pytest.mark.parametrize(
+    ("edits", "expected_code"),
+    [
+        ({OVERLAY: "resources: [../base]\npatches: [{path: a.yaml}]"}, 3),
+        ({"apps/web/base/web.yaml": DEPLOYMENT + "a: b: c"}, 3),
+        ({OVERLAY: "resources: [../base, key.yaml]", ".gitignore": "key.yaml"}, 0),
+        ({OVERLAY: "resources: [../base, built]", ".gitignore": "built/"}, 0),
+        ({OVERLAY: "resources: [../base, '${REGION}.yaml']"}, 0),
+        ({OVERLAY: "resources: [../base]\nreplicas: [{name: web, count: '${COUNT}'}]"}, 0),
+    ],
+    ids=["missing patch", "invalid YAML", "ignored file", "ignored directory", "path", "number"],
+)
+def test_an_error_is_tolerated_only_if_a_deployer_could_avoid_it(
+    plan: Plan, edits: dict[str, str], expected_code: int
+) -> None:
+    code, (target,), _ = plan(SWITCHED_OFF, edits)
+
+    assert (code, target["hasChanges"]) == (expected_code, None)
+
+
+def test_a_deployer_of_another_revision_keeps_its_deleted_directory(plan: Plan) -> None:
+    code, _, _ = plan(application(targetRevision="v1.0.0"), {OVERLAY: None})
+
+    assert code == 0
+
+
+async def test_a_certain_error_is_reported_once_and_can_be_overridden(shop: Shop) -> None:
+    branches = shop.propose(APP | SWITCHED_OFF, {OVERLAY: "resources: [missing.yaml]"})
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.comment.count("missing.yaml doesn't exist") == 1
+    assert "a second person can override it" in result.comment
 
 
 def test_too_many_sources_leave_the_owner_unknown(plan: Plan) -> None:

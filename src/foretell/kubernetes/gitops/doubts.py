@@ -13,6 +13,7 @@ from functools import cached_property
 
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.diff.releases import has_new_queries
+from foretell.kubernetes.gitops.certain_errors import is_certain_error
 from foretell.kubernetes.gitops.incomparable import (
     is_repaired,
     list_new_gaps,
@@ -98,7 +99,8 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         is_deleted = gap.missing_input and gap.file in pair.changed_files
         is_error = gap.is_error and not _may_come_from_ci(gap, pair)
         if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
-            yield Doubt(Reason.NEW_ERROR, gap.message, title)
+            is_certain = is_certain_error(gap, pair)
+            yield Doubt(Reason.NEW_ERROR, gap.message, title, is_certain=is_certain)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, pair)
         else:
@@ -178,10 +180,10 @@ def _assume_placeholder(gap: RenderGap, pair: SourcePair) -> Doubt:
 def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:
     """Return whether it's proven that the objects behind an old gap stay the same."""
     if gap.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
-        return _has_same_spec(pair)
+        return pair.has_same_spec
     if gap.scope is GapScope.FINGERPRINT:
         return _has_same_destination(pair)
-    if not (change.pairs.tracks_files and _has_same_spec(pair)):
+    if not (change.pairs.tracks_files and pair.has_same_spec):
         return False
     if gap.scope is GapScope.FILE:
         return gap.file not in pair.changed_files
@@ -190,10 +192,6 @@ def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> boo
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
         return bool(pair.changed_files) and pair.changed_files <= manifests
     return False
-
-
-def _has_same_spec(pair: SourcePair) -> bool:
-    return bool(pair.before and pair.after and pair.before.source.spec == pair.after.source.spec)
 
 
 def _has_same_destination(pair: SourcePair) -> bool:

@@ -132,6 +132,12 @@ class SourcePair:
     generates_secrets: bool = False
 
     @property
+    def has_same_spec(self) -> bool:
+        """Whether both revisions have the source, and deploy it with the same settings."""
+        before, after = self.before, self.after
+        return bool(before and after and before.source.spec == after.source.spec)
+
+    @property
     def renders(self) -> list[Render]:
         """The sides that exist."""
         return [render for render in (self.before, self.after) if render]

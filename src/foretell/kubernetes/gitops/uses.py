@@ -106,6 +106,12 @@ def list_git_sources(source: ObjectSource) -> set[tuple[str, str]]:
     return sources | {(item.alias, "") for item in references if item.kind == "GitRepository"}
 
 
+def list_source_paths(source: ObjectSource) -> list[str]:
+    """Return the directories, charts and values files in git that a source names itself."""
+    locations, _ = _locate(source)
+    return [location.path for location in locations]
+
+
 def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:
     """Return the name of an owner's GitRepository, if no object defines it."""
     references = list_references(source.owner, ()) if source.owner else ()

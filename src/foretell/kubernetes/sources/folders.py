@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, MissingPath, NotRenderable
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
-from foretell.kubernetes.sources.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.odd_documents import add_hidden_owners
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, GapScope, RenderGap
@@ -89,7 +89,7 @@ class RepositoryReader:
             return path
         if not path.exists():
             self._reject_submodule(path)
-            raise AgentRejected(f"{self.relative_path(path)} doesn't exist: check the path")
+            raise self._describe_missing_path(self.relative_path(path))
         if not self._is_in_artifact(name, path):
             raise AgentRejected(
                 f"{posixpath.normpath(name)} isn't in Flux's artifact: it's a link, or excluded by "
@@ -97,6 +97,14 @@ class RepositoryReader:
             )
         self._resolved.update((name, self.relative_path(path)))
         return path
+
+    def _describe_missing_path(self, name: str) -> MissingPath:
+        error = MissingPath(f"{name} doesn't exist: check the path")
+        error.path = name
+        # It may be meant as a file or as a directory, and a rule may match only one of those.
+        candidates = (name, f"{name}/{KUSTOMIZATION_FILES[0]}")
+        error.is_ignored = any(is_ignored_by_git(Reads(self.root), path) for path in candidates)
+        return error
 
     def _reject_submodule(self, missing: Path) -> None:
         """Raise NotRenderable if a path is in a submodule that the deployer checks out."""
