@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from tests.canary import assert_absent
+from tests.ci_jobs import Edits
 from tests.everyday.plans import Shop
 from tests.everyday.server import plan_in_both
 from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
@@ -38,7 +39,7 @@ policies:
             package foretell
             deny contains "no" if input.resource.name == "other"
 """
-Plan = Callable[[Mapping[str, str], Mapping[str, str]], tuple[int, list[Any], list[Any]]]
+Plan = Callable[[Mapping[str, str], Edits], tuple[int, list[Any], list[Any]]]
 
 
 def make_spec(**source: Any) -> dict[str, Any]:
@@ -78,9 +79,7 @@ SWITCHED_OFF = {
 
 @pytest.fixture
 def plan(shop: Shop, database: str) -> Plan:
-    def run_plan(
-        files: Mapping[str, str], edits: Mapping[str, str]
-    ) -> tuple[int, list[Any], list[Any]]:
+    def run_plan(files: Mapping[str, str], edits: Edits) -> tuple[int, list[Any], list[Any]]:
         """Return the exit code, the affected targets and the changed files.
 
         A pipeline and a server must agree on them.

@@ -19,6 +19,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.everyday.plans import Shop
+from tests.real.gitops import write_files
 
 Files = dict[str, str]
 Change = tuple[Files, Files]
@@ -100,9 +101,7 @@ def charts(draw: st.DrawFn) -> Change:
 
 def render_everything(directory: Path, files: Files) -> dict[str, bytes]:
     """Return the output of each kustomization, and of the chart with each YAML file as values."""
-    for path, text in files.items():
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(text)
+    write_files(directory, files)
 
     outputs = {}
     for path in map(Path, files):
