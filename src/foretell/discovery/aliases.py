@@ -27,8 +27,8 @@ class RepositoryAliases:
     """The URLs of the repository whose remote is `origin`.
 
     `urls` are certain. After a rename, or in a mirror, objects use other URLs. Each of those is
-    `assumed` if it follows a branch, and its paths hold manifests here. Only the base revision
-    counts for that, or a change could pass off any repository as this one.
+    `assumed` if it follows a branch, and its paths hold manifests here that no certain URL deploys.
+    Only the base revision counts for that, or a change could pass off any repository as this one.
     """
 
     def __init__(self, layout: RepositoryLayout, origin: str, settings: DiscoveryModel) -> None:
@@ -40,15 +40,37 @@ class RepositoryAliases:
                     self._urls_by_source[item.name] += item.urls
         self.urls = [str(url) for url in map(parse_url, (*settings.repo_aliases, origin)) if url]
         self.assumed: list[str] = []
+        self._add_guessed_urls(settings)
+        self.urls += (name for name in settings.repo_aliases if name.startswith("GitRepository/"))
+
+    def _add_guessed_urls(self, settings: DiscoveryModel) -> None:
+        candidates = {}
         for url, users in self._find_users().items():
             is_other = any(is_same_repository(url, other) for other in settings.allowed_sources)
-            if is_other or self._is_alias(url):
-                continue
-            if 2 * sum(starmap(self._has_manifests, users)) >= len(users):
-                # `flux bootstrap` commits that source to the very repository that it names.
-                is_certain = any(item.source == FLUX_SYSTEM for _, item in users)
-                (self.urls if is_certain else self.assumed).append(str(url))
-        self.urls += (name for name in settings.repo_aliases if name.startswith("GitRepository/"))
+            if not is_other and 2 * sum(starmap(self._has_manifests, users)) >= len(users):
+                candidates[url] = [item for _, item in users]
+
+        # `flux bootstrap` commits that source to the very repository that it names.
+        for url, items in candidates.items():
+            if any(item.source == FLUX_SYSTEM for item in items) and not self._is_alias(url):
+                self.urls.append(str(url))
+
+        # Two repositories often have the same layout. If this one deploys a path under its own URL,
+        # another URL for the same path most likely is the other repository.
+        own_items = (item for _, item in self._list_base_objects() if self._uses_alias(item))
+        own_paths = self._find_paths(own_items) if candidates else set()
+        for url, items in candidates.items():
+            if not self._is_alias(url) and own_paths.isdisjoint(self._find_paths(items)):
+                self.assumed.append(str(url))
+
+    def _uses_alias(self, item: GitOpsObject) -> bool:
+        urls = filter(None, map(parse_url, self._list_urls(item)))
+        return item.source == FLUX_SYSTEM or any(map(self._is_alias, urls))
+
+    def _find_paths(self, items: Iterable[GitOpsObject]) -> set[str]:
+        """Return the existing paths that the objects deploy, except for the root directory."""
+        patterns = {pattern for item in items for pattern in item.paths}
+        return {path for pattern in patterns for path in self._layout.files.find(pattern)} - {""}
 
     def _find_users(self) -> dict[Url, list[tuple[str, GitOpsObject]]]:
         """Return the objects of the base that follow a branch, with their files, by URL."""

@@ -26,6 +26,7 @@ from foretell.engine.coverage.inputs import InputType
 from foretell.engine.store.rows import PlanInputs
 from foretell.gate.change import PlannedChange
 from foretell.gate.chart_defaults import find_unused_defaults
+from foretell.gate.other_repositories import find_foreign_files
 from foretell.gate.planner import Planner
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
@@ -112,6 +113,8 @@ class Assumer:
 
     async def render_remaining_files(self) -> tuple[list[PlanReport], tuple[ChangedFile, ...]]:
         """Return the reports and the changed files."""
+        self._dismiss_other_repositories()
+
         declared = {}
         if self.change.discovery.get("apps"):
             declared = await self.planner.isolation.run(_find_declared_files, self.change)
@@ -125,6 +128,14 @@ class Assumer:
         if self.change.proposals is not None:
             await self._render_unplanned_sources()
         return self.reports, self.files
+
+    def _dismiss_other_repositories(self) -> None:
+        """Remove the targets that only seem to read a changed file."""
+        targets = _list_targets(self.reports)
+        paths = find_foreign_files(targets)
+        foreign = {rollup.target.id for rollup in targets if _is_only_unknown_for(rollup, paths)}
+        self.reports = _remove_targets(self.reports, foreign)
+        self._settled |= paths
 
     def _accept_deployed(self, paths: Set[str]) -> None:
         """The inventory says where these files go, so it doesn't matter that an owner can't."""

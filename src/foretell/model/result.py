@@ -336,6 +336,9 @@ class SourceUse:
     this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
     follow it, `obstacle` says why. `excluded_files` are the changed files that it leaves out
     on purpose.
+
+    Attributes:
+        may_read_mirror: It reads a repository that has this one's name, on another host.
     """
 
     files: tuple[str, ...]
@@ -346,6 +349,7 @@ class SourceUse:
     obstacle: Doubt | None = None
     missing_source: str = ""
     excluded_files: tuple[str, ...] = ()
+    may_read_mirror: bool = False
 
     @property
     def has_other_source(self) -> bool:

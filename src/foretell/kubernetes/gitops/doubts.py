@@ -77,6 +77,16 @@ class TargetChange:
     def edited_owners(self) -> set[str]:
         return {item.owners[-1] for item in self.edited_objects}
 
+    @cached_property
+    def _pairs_by_owners(self) -> dict[tuple[str, ...], SourcePair]:
+        return {pair.source.owners: pair for pair in self.pairs.pairs}
+
+    def find_ancestors(self, pair: SourcePair) -> list[SourcePair]:
+        """Return the sources that lead to this one, the outermost first."""
+        owners = pair.source.owners
+        chains = (owners[:length] for length in range(1, len(owners)))
+        return [self._pairs_by_owners[chain] for chain in chains if chain in self._pairs_by_owners]
+
 
 def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
     """Return all doubts about one source and its objects."""
@@ -258,23 +268,37 @@ def _doubt_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Doubt
     """A source only seems to be this repository. That says nothing about a change of the source."""
     if not (change.assumed_aliases or change.pairs.assumed_repositories):
         return
+
     title = pair.source.title
     sides = [list_git_sources(render.source) for render in pair.renders]
-    assumed = set[str]()
-    for name, _ in set[tuple[str, str]]().union(*sides):
-        assumed.update(change.pairs.assumed_repositories & {name})
-        if url := parse_source_url(name):
-            assumed.update(x for x in change.assumed_aliases if is_same_repository(url, x))
-    for name in sorted(assumed):
-        answer = make_answer(repoAliases=[name])
+    for name in _find_assumed_names(set[tuple[str, str]]().union(*sides), change):
         if sides[0] == sides[-1]:
-            detail = (
-                f"the plan assumes that `{name}` is this repository, because its paths are here"
-            )
-            yield Doubt(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
+            yield _assume_own_source(name, title)
         else:
             detail = f"its source changes. Say in the inventory whether `{name}` is this repository"
+            answer = make_answer(repoAliases=[name])
             yield Doubt(Reason.MISSING_SETTING, detail, title, answer=answer)
+
+    # The deployer itself may have been read from an assumed source.
+    for ancestor in change.find_ancestors(pair):
+        for name in _find_assumed_names(list_git_sources(ancestor.source), change):
+            yield _assume_own_source(name, title)
+
+
+def _find_assumed_names(sources: Iterable[tuple[str, str]], change: TargetChange) -> list[str]:
+    """Return the URLs and GitRepositories among the sources that are assumed to be this one."""
+    names = set[str]()
+    for name, _ in sources:
+        names.update(change.pairs.assumed_repositories & {name})
+        if url := parse_source_url(name):
+            names.update(x for x in change.assumed_aliases if is_same_repository(url, x))
+    return sorted(names)
+
+
+def _assume_own_source(name: str, title: str) -> Doubt:
+    detail = f"the plan assumes that `{name}` is this repository, because its paths are here"
+    answer = make_answer(repoAliases=[name])
+    return Doubt(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
 
 
 def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:

@@ -2,7 +2,7 @@
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -19,7 +19,7 @@ from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RemoteChart, RenderGap
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
 
@@ -194,6 +194,24 @@ class WalkedSide:
             folders = (join_without_links(self.context.root, path) for path in paths)
             count += any(folder and any(folder.glob("**/*.y*ml")) for folder in folders)
         return 2 * count >= len(owners)
+
+    def deploys_path_of(self, owners: Sequence[RenderedObject]) -> bool:
+        """Return whether a known source already deploys one of their paths from this revision."""
+        paths = {item.path for owner in owners for item in list_paths(owner, ())} - {"."}
+        for node in self.nodes:
+            spec = node.source.spec
+            if not (node.source.owner and isinstance(spec, DeploySpec)):
+                continue
+            if any(self._is_local_path(part.location, paths) for part in spec.sources):
+                return True
+        return False
+
+    def _is_local_path(self, location: GitPath | RemoteChart, paths: Container[str]) -> bool:
+        if not (isinstance(location, GitPath) and location.path in paths):
+            return False
+        with suppress(NotRenderable):
+            return self.context.is_in_planned_revision(location)
+        return False
 
     def define_as_this_repository(self, references: Iterable[FluxReference]) -> None:
         """Let these GitRepositories be the planned repository."""

@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterator, Sequence
 from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
+from foretell.kubernetes.flux.references import list_paths as list_flux_paths
 from foretell.kubernetes.gitops.applications import Row
 from foretell.kubernetes.gitops.incomparable import list_own_gaps
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import FolderConfig
-from foretell.kubernetes.sources.remotes import is_other_revision
+from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
 from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import SourceUse
@@ -45,7 +46,12 @@ def list_uses(
         obstacle = None
         if gap := _find_obstacle(pair):
             obstacle = Doubt(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
+
         locations, namespace = _locate(pair.source)
+        missing_source = _find_missing_source(pairs, pair.source)
+        if missing_source and pair.source.owner and not locations:
+            locations = list_flux_paths(pair.source.owner, ())
+
         yield SourceUse(
             files=tuple(sorted(pair.changed_files)),
             owner=owner,
@@ -53,7 +59,8 @@ def list_uses(
             revision=mask(_find_other_revision(locations, config)),
             namespace=mask(namespace),
             obstacle=obstacle,
-            missing_source=mask(_find_missing_source(pairs, pair.source)),
+            missing_source=mask(missing_source),
+            may_read_mirror=any(may_be_mirror(location, config) for location in locations),
         )
 
 

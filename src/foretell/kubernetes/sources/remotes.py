@@ -160,6 +160,16 @@ def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
     return posixpath.basename(url.repository) not in names
 
 
+def may_be_mirror(location: GitPath, config: FolderConfig) -> bool:
+    """Return whether a path is in a repository of the planned one's name, but on another host."""
+    url = parse_source_url(location.url)
+    if url is None:
+        return False
+    name = posixpath.basename(url.repository)
+    planned = filter(None, map(parse_source_url, _list_planned_urls(config)))
+    return any(x.host != url.host and posixpath.basename(x.repository) == name for x in planned)
+
+
 def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
     """Return whether a path is in an artifact whose URL has the planned repository's name."""
     if location.archive is None:

@@ -1,0 +1,44 @@
+"""Recognize deployers that read another repository with the same layout as this one.
+
+    Application shop    github.com/acme/shop        envs/north    this repository
+    Application other   github.com/acme/warehouse   envs/north    a path of the same name
+
+A deployer whose repository isn't known may read this one under an old URL, so a change to its path
+normally makes it Unknown. But if this repository already deploys that path under its own URL, the
+other URL is taken to be a different repository.
+"""
+
+from collections.abc import Sequence
+
+from foretell.model.result import SourceUse
+from foretell.model.rollup import TargetRollup
+from foretell.reasons import Reason
+
+
+def find_foreign_files(targets: Sequence[TargetRollup]) -> set[str]:
+    """Return the changed files that are only in doubt because of such deployers.
+
+    A path counts only if its own deployer shows a change, so this never leads to "No changes".
+    """
+    own_paths = set[str]()
+    for rollup in targets:
+        for use in rollup.uses:
+            if use.owner and rollup.has_changes and not use.obstacle:
+                own_paths.update(use.paths[:1])
+
+    foreign, doubtful = set[str](), set[str]()
+    for rollup in targets:
+        for use in rollup.uses:
+            if _has_unknown_repository(use) and own_paths.intersection(use.paths[:1]):
+                foreign.update(use.files)
+            elif use.obstacle:
+                doubtful.update(use.files)
+    return foreign - doubtful
+
+
+def _has_unknown_repository(use: SourceUse) -> bool:
+    if use.obstacle is None or use.may_read_mirror:
+        return False
+    # Only the suggestion distinguishes an unlisted repository from an unlisted chart or file.
+    is_unlisted = use.obstacle.reason is Reason.NOT_ALLOWED and "repoAliases" in use.obstacle.answer
+    return is_unlisted or bool(use.missing_source)

@@ -1,0 +1,79 @@
+"""Another repository with the same layout isn't mistaken for the planned one."""
+
+import pytest
+
+from tests.everyday.plans import Shop
+from tests.everyday.routes import URL
+from tests.real.gitops import DEPLOYMENT, manifest
+
+OTHER_URL = "https://github.com/acme/warehouse.git"
+SCALED = DEPLOYMENT.replace("replicas: 1", "replicas: 2")
+
+
+def application(name: str, url: str, path: str) -> str:
+    source = {"repoURL": url, "path": path}
+    return manifest("Application", name, source=source, destination={"namespace": name})
+
+
+def kustomization(name: str, repository: str) -> str:
+    source = {"kind": "GitRepository", "name": repository}
+    return manifest(
+        "Kustomization", name, sourceRef=source, path="./apps", targetNamespace=name, prune=True
+    )
+
+
+@pytest.mark.parametrize(
+    ("deployers", "path"),
+    [
+        (
+            application("shop", URL, "envs/north") + application("other", OTHER_URL, "envs/north"),
+            "envs/north/web.yaml",
+        ),
+        (
+            kustomization("shop", "flux-system")
+            + kustomization("other", "warehouse")
+            + manifest("GitRepository", "warehouse", url=OTHER_URL, ref={"branch": "main"}),
+            "apps/web.yaml",
+        ),
+        (
+            kustomization("shop", "flux-system") + kustomization("other", "warehouse"),
+            "apps/web.yaml",
+        ),
+    ],
+    ids=["Argo CD", "Flux", "GitRepository outside of git"],
+)
+async def test_only_the_own_deployer_of_a_path_changes(
+    shop: Shop, deployers: str, path: str
+) -> None:
+    files = {"clusters/prod/apps.yaml": deployers, path: DEPLOYMENT}
+
+    result = await shop.plan_pull_request(shop.propose(files, {path: SCALED}), "--no-validate")
+
+    assert [change["namespace"] for change in result.changes] == ["shop"]
+    assert result.risk == "review"
+    assert "warehouse" not in result.comment
+
+
+async def test_a_mirror_of_the_same_name_is_not_dismissed(shop: Shop) -> None:
+    mirror = "https://mirror.example.com/acme/shop.git"
+    deployers = application("shop", URL, "web") + application("other", mirror, "web")
+    files = {"clusters/prod/apps.yaml": deployers, "web/web.yaml": DEPLOYMENT}
+
+    branches = shop.propose(files, {"web/web.yaml": SCALED})
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert f'repoAliases: ["{mirror}"]' in result.comment
+
+
+async def test_a_child_application_shows_the_assumption_of_its_parent(shop: Shop) -> None:
+    files = {
+        "clusters/prod/root.yaml": application("root", OTHER_URL, "children"),
+        "children/web.yaml": application("web", URL, "apps/web"),
+        "apps/web/web.yaml": DEPLOYMENT,
+    }
+
+    branches = shop.propose(files, {"apps/web/web.yaml": SCALED})
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    (target,) = result.targets
+    assert "is this repository" in target["assumptions"][0]
