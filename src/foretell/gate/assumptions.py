@@ -18,6 +18,7 @@ from functools import partial
 from foretell.discovery.alone import LoneSources, find_declared_files, find_lone_sources
 from foretell.discovery.answers import declare_path
 from foretell.discovery.layout import is_skipped
+from foretell.discovery.references import simplify
 from foretell.discovery.revisions import RevisionInventories
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
@@ -32,7 +33,7 @@ from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.doubt import Assumption, AssumptionKind, make_answer
+from foretell.model.doubt import ABOUT_DESTINATION, Assumption, AssumptionKind, make_answer
 from foretell.model.plan import TargetId
 from foretell.model.result import SourceUse
 from foretell.model.rollup import (
@@ -51,17 +52,6 @@ from foretell.text.globs import matches_any
 _MAX_SINGLE_FILES = 3
 _UNDEPLOYED = "according to the inventory, nothing deploys it"
 _STRAY = "nothing is known to deploy it. If you have applied it by hand, its objects stay"
-_ABOUT_WHERE = frozenset(
-    {
-        Reason.UNKNOWN_CLUSTERS,
-        Reason.CLUSTER_DATA,
-        Reason.MISSING_SOURCE,
-        Reason.NOT_ALLOWED,
-        Reason.OTHER_REVISION,
-        Reason.OWN_ARTIFACT,
-    }
-)
-"""The reasons why it can be unknown whether and where an owner deploys a path."""
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
 Uses = Mapping[str, Sequence[SourceUse]]
@@ -140,6 +130,7 @@ class Assumer:
     def _accept_deployed(self, paths: Set[str]) -> None:
         """The inventory says where these files go, so it doesn't matter that an owner can't."""
         targets = _list_targets(self.reports)
+        paths = paths - self._find_files_with_unplanned_values()
         answered = {rollup.target.id for rollup in targets if _only_asks_where(rollup, paths)}
         shown = {
             x
@@ -150,6 +141,27 @@ class Assumer:
         answered -= {rollup.target.id for rollup in targets if not rollup.changed_files <= shown}
         self.reports = _remove_targets(self.reports, answered)
         self._settled |= paths & shown
+
+    def _find_files_with_unplanned_values(self) -> set[str]:
+        """Return the files to which a deployer applies values that no target has rendered."""
+        uses = _list_uses(self.reports)
+        rendered = {path for use in uses if not use.obstacle for path in use.paths}
+
+        files = set[str]()
+        for use in uses:
+            if use.obstacle and (use.passes_values or self._lacks_values_file(use, rendered)):
+                files.update(use.files)
+        return files
+
+    def _lacks_values_file(self, use: SourceUse, rendered: Set[str]) -> bool:
+        """A deployer's path may be a template. Then one of the files that it matches is enough."""
+        for path in use.paths:
+            if not path.endswith((".yaml", ".yml")):
+                continue
+            existing = glob.glob(simplify(path), root_dir=self.change.changes.head)
+            if existing and rendered.isdisjoint(existing):
+                return True
+        return False
 
     def _accept_undeployed(self, declared: Set[str]) -> None:
         """Stop warning about the unread files that the inventory has spoken for."""
@@ -380,7 +392,9 @@ def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:
         return False
     if Reason.OWN_ARTIFACT in reasons:  # the old artifact doesn't matter
         return reasons <= {Reason.OWN_ARTIFACT, Reason.NOT_FETCHED}
-    return bool(rollup.changed_files) and _lacks_only_owners(rollup) and reasons <= _ABOUT_WHERE
+    return (
+        bool(rollup.changed_files) and _lacks_only_owners(rollup) and reasons <= ABOUT_DESTINATION
+    )
 
 
 def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) -> bool:

@@ -30,6 +30,17 @@ REMARKS = frozenset(
     }
 )
 """These change neither the result nor the risk. All other reasons hide a part of the deployment."""
+ABOUT_DESTINATION = frozenset(
+    {
+        Reason.UNKNOWN_CLUSTERS,
+        Reason.CLUSTER_DATA,
+        Reason.MISSING_SOURCE,
+        Reason.NOT_ALLOWED,
+        Reason.OTHER_REVISION,
+        Reason.OWN_ARTIFACT,
+    }
+)
+"""With one of these, it's unknown whether and where a deployer deploys a path."""
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000
 

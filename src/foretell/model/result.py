@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any, NewType
 
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Doubt, describe_doubts
+from foretell.model.doubt import ABOUT_DESTINATION, Doubt, describe_doubts
 from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
@@ -339,6 +339,7 @@ class SourceUse:
 
     Attributes:
         may_read_mirror: It reads a repository that has this one's name, on another host.
+        passes_values: It has Helm values or Jsonnet variables besides the files in `paths`.
     """
 
     files: tuple[str, ...]
@@ -350,11 +351,18 @@ class SourceUse:
     missing_source: str = ""
     excluded_files: tuple[str, ...] = ()
     may_read_mirror: bool = False
+    passes_values: bool = False
 
     @property
     def has_other_source(self) -> bool:
         """Whether the planned revision can stand in for its source."""
         return bool(self.revision or self.missing_source)
+
+    @property
+    def is_replaced_by_listing(self) -> bool:
+        """Whether an entry for its path in `discovery.apps` provides all that a plan lacks."""
+        lacks_only_destination = self.obstacle is None or self.obstacle.reason in ABOUT_DESTINATION
+        return lacks_only_destination and not self.passes_values
 
 
 @dataclass(frozen=True, slots=True, order=True)

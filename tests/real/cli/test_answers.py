@@ -107,6 +107,11 @@ def ask_cluster(condition: str) -> dict[str, str]:
 
 
 ARTIFACT = {"interval": "1h", "url": "oci://registry.invalid/acme/shop"}
+UNREACHABLE_ARTIFACT = flux("OCIRepository") | {
+    "clusters/prod/source.yaml": write_object(
+        "source.toolkit.fluxcd.io/v1", "OCIRepository", ARTIFACT, "tenant"
+    )
+}
 DOUBTS: dict[str, tuple[dict[str, str], str, bool]] = {
     "no owner": (argo() | STRAY, "scratch/db/a.yaml", True),
     "a neighbor without owner": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
@@ -122,16 +127,6 @@ DOUBTS: dict[str, tuple[dict[str, str], str, bool]] = {
     "another service": (generated({"pullRequest": {"github": {}}}), MANIFEST, True),
     "a source that isn't in git": (flux(), MANIFEST, True),
     "a bucket": (flux("Bucket"), MANIFEST, True),
-    "its own artifact": (
-        flux("OCIRepository")
-        | {
-            "clusters/prod/source.yaml": write_object(
-                "source.toolkit.fluxcd.io/v1", "OCIRepository", ARTIFACT, "tenant"
-            )
-        },
-        MANIFEST,
-        True,
-    ),
     "only defaults": (OPTIONAL, TEMPLATE, False),
     "values of CI": (OPTIONAL | WORKFLOW, TEMPLATE, True),
     "shared values": (
@@ -360,3 +355,67 @@ async def test_a_file_can_be_left_out_of_a_deployed_folder(shop: Shop) -> None:
     files = {"k8s/a.yaml": RED, "k8s/old.yaml": RED}
     result = await plan(shop, files, {"k8s/a.yaml": BLUE}, "k8s: [prod], k8s/old.yaml: []")
     assert (result.risk, len(result.changes)) == ("review", 1)
+
+
+def generate_release(**helm: object) -> dict[str, str]:
+    """Return a chart with an optional template, and an ApplicationSet for unknown clusters."""
+    template = {"metadata": {"name": "web-{{name}}"}, "spec": make_spec(path="chart", helm=helm)}
+    generator = {"clusters": {"selector": {"matchLabels": {"a": "b"}}}}
+    spec = {"generators": [generator], "template": template}
+    deployer = write_object("argoproj.io/v1alpha1", "ApplicationSet", spec)
+    return OPTIONAL | {OWNER: deployer, "chart/extra.yaml": "extra: true"}
+
+
+OPTIONAL_EDIT = {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")}
+
+
+@pytest.mark.parametrize(
+    "helm",
+    [
+        {"valuesObject": {"extra": True}},
+        {"values": "extra: true"},
+        {"parameters": [{"name": "extra", "value": "true"}]},
+        {"valueFiles": ["extra.yaml"]},
+    ],
+    ids=str,
+)
+async def test_an_entry_does_not_discard_the_values_of_a_deployer(
+    shop: Shop, helm: dict[str, object]
+) -> None:
+    result = await plan(shop, generate_release(**helm), OPTIONAL_EDIT, "chart: [prod]")
+
+    assert result.risk == "unknown"
+
+
+async def test_an_entry_with_the_values_file_of_a_deployer_replaces_it(shop: Shop) -> None:
+    files = generate_release(valueFiles=["extra.yaml"])
+    entry = "chart: [{name: prod, valuesFiles: [extra.yaml]}]"
+
+    result = await plan(shop, files, OPTIONAL_EDIT, entry)
+
+    assert (result.risk, len(result.changes)) == ("review", 1)
+
+
+async def test_the_clusters_are_suggested_for_a_deployer_with_values(shop: Shop) -> None:
+    files = generate_release(valuesObject={"size": 1}) | CHART
+
+    result = await shop.plan_pull_request(shop.propose(files, {TEMPLATE: BLUE}), "--no-validate")
+
+    assert "  clusters: " in result.comment
+    assert "  apps:" not in result.comment
+
+
+async def test_a_failed_download_gets_no_suggestion(shop: Shop) -> None:
+    branches = shop.propose(UNREACHABLE_ARTIFACT, {MANIFEST: BLUE})
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert "cannot fetch" in result.comment
+    assert "```yaml" not in result.comment
+
+
+async def test_an_entry_replaces_an_artifact_that_ci_builds(shop: Shop) -> None:
+    result = await plan(shop, UNREACHABLE_ARTIFACT, {MANIFEST: BLUE}, "apps/web/prod: [prod]")
+
+    assert_clean(result)
+    assert result.changes

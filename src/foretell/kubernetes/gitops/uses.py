@@ -20,9 +20,14 @@ from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, R
 from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import SourceUse
 from foretell.system.reads import Changes
-from foretell.text.nested import get_field
+from foretell.text.nested import find_maps, get_field
 
 Mask = Callable[[str], str]
+_VALUE_KEYS = (
+    *("values", "valuesObject", "valuesFrom", "parameters", "fileParameters"),
+    *("extVars", "tlas", "templatePatch"),
+)
+"""The fields by which Flux and Argo CD objects can pass values to a chart or a Jsonnet program."""
 
 
 def list_uses(
@@ -61,6 +66,7 @@ def list_uses(
             obstacle=obstacle,
             missing_source=mask(missing_source),
             may_read_mirror=any(may_be_mirror(location, config) for location in locations),
+            passes_values=any(_passes_values(render.source) for render in pair.renders),
         )
 
 
@@ -87,6 +93,14 @@ def lacks_only_owners(row: Row, doubts: Sequence[Doubt]) -> bool:
             blocked.add(pair.source.title)
     others = (doubt for doubt in doubts if doubt.subject not in blocked)
     return is_unknown(doubts) and not is_unknown(others)
+
+
+def _passes_values(source: ObjectSource) -> bool:
+    """Return whether a deployer's manifest has values, or refers to objects that have some."""
+    if source.owner is None:
+        return False
+    fields = find_maps(source.owner.value.get("spec"), skipped_keys=("generators",))
+    return any(field.get(key) for field in fields for key in _VALUE_KEYS)
 
 
 def _find_obstacle(pair: SourcePair) -> RenderGap | None:
