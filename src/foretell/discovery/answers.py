@@ -5,7 +5,8 @@ A report and `foretell init` both use this, so they offer the same lines.
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+import sys
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from foretell.model.context import merge_config
@@ -64,22 +65,55 @@ def merge_answers(answers: Iterable[Answer]) -> dict[str, Any]:
     return merged
 
 
-def format_answer(answer: Answer) -> list[str]:
-    """Return the lines below `discovery:`, without their indentation."""
+def format_answer(answer: Answer, max_width: int = sys.maxsize) -> list[str]:
+    """Return the lines below `discovery:`, without their indentation.
+
+    Lists and maps are written in flow style, unless their line would exceed `max_width`.
+    """
     lines = []
     for key, comment in _COMMENTS.items():
         if key in answer:
-            lines += [f"# {comment}", *_format_entry(key, answer[key], _BLOCK_LEVELS.get(key, 0))]
+            lines.append(f"# {comment}")
+            lines += _format_entry(key, answer[key], _BLOCK_LEVELS.get(key, 0), max_width)
     return lines
 
 
-def _format_entry(key: str, value: Any, levels: int) -> Iterator[str]:
-    if not (levels and isinstance(value, Mapping)):
-        yield f"{format_flow(key)}: {format_flow(value)}"
-        return
-    yield f"{format_flow(key)}:"
-    for name in sorted(value):
-        yield from (f"  {line}" for line in _format_entry(name, value[name], levels - 1))
+def _format_entry(key: str, value: Any, levels: int, width: int) -> list[str]:
+    name = format_flow(key)
+    if levels and isinstance(value, Mapping):
+        lines = []
+        for child in sorted(value):
+            lines += _format_entry(child, value[child], levels - 1, width - 2)
+        return [f"{name}:", *_indent(lines)]
+
+    line = f"{name}: {format_flow(value)}"
+    if len(line) <= width or not _has_block_style(value):
+        return [line]
+    return [f"{name}:", *_indent(_format_block(value, width - 2))]
+
+
+def _format_block(value: dict[str, Any] | list[Any], width: int) -> list[str]:
+    """Return a line for each entry. The entries keep the flow style if it fits."""
+    lines = []
+    if isinstance(value, dict):
+        for key, child in value.items():
+            lines += _format_entry(key, child, 0, width)
+        return lines
+
+    for element in value:
+        own_lines = [format_flow(element)]
+        if len(own_lines[0]) > width - 2 and _has_block_style(element):
+            own_lines = _format_block(element, width - 2)
+        lines += [f"- {own_lines[0]}", *_indent(own_lines[1:])]
+    return lines
+
+
+def _has_block_style(value: Any) -> bool:
+    return isinstance(value, dict | list) and bool(value)
+
+
+def _indent(lines: Iterable[str]) -> list[str]:
+    return [f"  {line}" for line in lines]
 
 
 def format_flow(value: Any) -> str:

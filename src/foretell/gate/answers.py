@@ -21,13 +21,15 @@ from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.gate.change import PlannedChange
 from foretell.model.commit import InventoryAnswers
-from foretell.model.doubt import Doubt, is_unknown
+from foretell.model.doubt import REMARKS, Doubt, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
 from foretell.text.nested import get_map
 
 _CLUSTER_KEYS = ("apiVersions", "kubeVersion")
 _ENDED_BY_LINE = (Reason.RENDERED_ALONE, Reason.DEFAULT_VALUES)
+_MAX_WIDTH = 96
+"""Longer entries are spread over several lines, so that a comment doesn't scroll sideways."""
 
 
 def collect_answers(
@@ -39,10 +41,11 @@ def collect_answers(
     answers = [*(question.answer for question in change.questions), *map(_decode, for_files)]
     is_needed = any(answers)
     for rollup in targets:
-        for doubt in rollup.doubts:
-            own = list(filter(None, _list_settings(rollup, doubt)))
-            is_needed |= bool(own) and not doubt.is_standing
-            answers += own
+        for doubt in _list_warnings(rollup):
+            settings = list(filter(None, _list_settings(rollup, doubt)))
+            is_needed |= bool(settings) and not doubt.is_standing
+            answers += settings
+
     merged = merge_answers(answers)
     declared = get_map(change.discovery, "apps", "paths")
     if lines := _propose_lines(change.proposals, targets, declared):
@@ -50,8 +53,25 @@ def collect_answers(
         is_needed |= any(is_unknown(rollup.doubts) for rollup in targets)
     if not merged:
         return None
-    text = "\n  ".join(["discovery:", *format_answer(merged)])
+
+    text = "\n  ".join(["discovery:", *format_answer(merged, max_width=_MAX_WIDTH)])
     return InventoryAnswers(change.inventory_path, text, is_needed)
+
+
+def _list_warnings(rollup: TargetRollup) -> list[Doubt]:
+    """Return the diagnostics that are worth a suggestion, because they affect this result.
+
+    A pre-existing note, such as "rendered with its defaults", doesn't. But if the target is
+    Unknown, the note may name the cause.
+    """
+    has_unknown_result = is_unknown(rollup.doubts)
+
+    warnings = []
+    for doubt in rollup.doubts:
+        may_be_cause = has_unknown_result and doubt.reason in REMARKS
+        if doubt.is_assumption or may_be_cause or not doubt.is_standing:
+            warnings.append(doubt)
+    return warnings
 
 
 def _decode(answer: str) -> dict[str, Any]:
@@ -98,7 +118,7 @@ def _propose_lines(
         if rollup.target.resource_identifier not in proposals:
             continue
         path, line = proposals[rollup.target.resource_identifier]
-        for doubt in rollup.doubts:
+        for doubt in _list_warnings(rollup):
             has_failed = (
                 doubt.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING) and not doubt.subject
             )

@@ -6,8 +6,10 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 from foretell.cli.app import run
+from foretell.discovery.answers import format_answer
 from tests.canary import assert_absent
 from tests.ci_jobs import Branches, Edits
 from tests.everyday.plans import Run, Shop
@@ -419,3 +421,28 @@ async def test_an_entry_replaces_an_artifact_that_ci_builds(shop: Shop) -> None:
 
     assert_clean(result)
     assert result.changes
+
+
+@pytest.mark.parametrize(
+    "files",
+    [CHART, ask_cluster('not (.Capabilities.APIVersions.Has "a.io/v1")')],
+    ids=["defaults", "APIs"],
+)
+async def test_a_plain_diff_gets_no_suggestion(shop: Shop, files: dict[str, str]) -> None:
+    branches = shop.propose(files, {TEMPLATE: files[TEMPLATE].replace("red", "blue")})
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.changes
+    assert "```yaml" not in result.comment
+
+
+def test_a_long_suggestion_is_spread_over_short_lines() -> None:
+    files = [f"/environments/shared/values-{number}.yaml" for number in range(5)]
+    environments = [{"name": "prod", "valuesFiles": files, "values": {}}, "dev"]
+    suggestion = {"apps": {"paths": {"chart": environments}}}
+
+    _, *lines = format_answer(suggestion, max_width=60)
+
+    assert max(map(len, lines)) <= 60
+    assert yaml.safe_load("\n".join(lines)) == suggestion
