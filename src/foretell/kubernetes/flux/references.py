@@ -18,7 +18,7 @@ from foretell.text.nested import find_maps, find_strings, get_field, get_map
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
 """The kinds that are a Secret, or from which a controller creates one."""
-_BOOTSTRAP_REPOSITORY = "flux-system"
+BOOTSTRAP_REPOSITORY = "flux-system"
 """The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
 _REFERENCED_KINDS = ("ConfigMap", "Secret", "Repository", "HelmChart")
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
@@ -78,7 +78,7 @@ def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
         kind, name = str(entry.get("kind")), str(entry.get("name"))
         if included := get_field(entry, "repository", "name"):
             kind, name = "GitRepository", str(included)
-        is_bootstrap = (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY)
+        is_bootstrap = (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY)
         if kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
             namespace = str(entry.get("namespace") or owner.namespace)
             yield FluxReference(owner.cluster, kind, namespace, name)
@@ -139,7 +139,7 @@ class ReferenceResolver:
         resolver = self.enter(reference)
         if source := resolver.find(kind, name):
             return read_spec(source, f"{source.title}: ")
-        if (kind, name) == ("GitRepository", _BOOTSTRAP_REPOSITORY):
+        if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
             # `flux bootstrap` creates this source. Without a URL, it means the planned repository.
             return Fields({})
         raise NotRenderable(

@@ -1,5 +1,6 @@
 """Find the inputs of what a Flux or Argo CD object deploys, without fetching or rendering."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -9,7 +10,9 @@ from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
-from foretell.kubernetes.sources.specs import RenderGap, Variables
+from foretell.kubernetes.sources.specs import GitPath, RenderGap, Variables
+
+_DEPLOYABLE_FILE = re.compile(r"(?!\.|docs?/).*\.(?:ya?ml|tpl|env|(?:j|lib)sonnet)")
 
 
 async def find_source_inputs(
@@ -48,3 +51,13 @@ async def find_owner_inputs(
     sources = [item for item in in_cluster if "source." in item.group]
     locations = await finder.isolation.run(flux.list_paths, owner, sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))
+
+
+async def find_deployed_inputs(inspector: SourceInspector, directories: Sequence[str]) -> Inputs:
+    """Return what an unknown deployer of these directories may read.
+
+    Without directories, that is every changed file that can hold manifests or values.
+    """
+    if directories:
+        return await inspector.find_possible_inputs(map(GitPath, directories))
+    return Inputs(frozenset(filter(_DEPLOYABLE_FILE.fullmatch, inspector.finder.changes.files)))

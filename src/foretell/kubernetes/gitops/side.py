@@ -9,19 +9,27 @@ from dataclasses import dataclass, replace
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
+    BOOTSTRAP_REPOSITORY,
     FluxReference,
     can_be_referenced,
     list_paths,
     make_own_source,
 )
+from foretell.kubernetes.gitops.deploying_charts import RepositoryNames
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.remotes import (
+    is_same_repository,
+    list_planned_urls,
+    parse_source_url,
+)
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RemoteChart, RenderGap
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
+from foretell.text.nested import get_field
 
 COMPLETE, LACKS_REFERENCES, UNREADABLE = range(3)
 """The ranks of an owner's spec. The walk visits the most complete specs first."""
@@ -182,6 +190,19 @@ class WalkedSide:
                 if owner and reference.kind == "GitRepository" and reference not in self.defined:
                     missing.append((reference, owner))
         return missing
+
+    def list_repository_names(self) -> RepositoryNames:
+        """Return the URLs of the planned repository, and the GitRepositories known to read it."""
+        urls = list_planned_urls(self.context.config)
+
+        names = {BOOTSTRAP_REPOSITORY}
+        for item in self.candidates:
+            if item.kind != "GitRepository":
+                continue
+            url = parse_source_url(str(get_field(item.value, "spec", "url") or ""))
+            if url is None or any(is_same_repository(url, own) for own in urls):
+                names.add(item.name)
+        return RepositoryNames(urls, names)
 
     def has_paths_of(self, owners: Sequence[RenderedObject]) -> bool:
         """Return whether most of these owners name a path that holds manifests in this checkout.

@@ -20,7 +20,16 @@ from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, 
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
-from foretell.kubernetes.gitops.inputs import find_owner_inputs, find_source_inputs
+from foretell.kubernetes.gitops.deploying_charts import (
+    ChartValues,
+    find_deploying_charts,
+    may_have_deploying_chart,
+)
+from foretell.kubernetes.gitops.inputs import (
+    find_deployed_inputs,
+    find_owner_inputs,
+    find_source_inputs,
+)
 from foretell.kubernetes.gitops.knowledge import Knowledge, asks_for_apis
 from foretell.kubernetes.gitops.pairs import (
     ObjectSource,
@@ -161,6 +170,8 @@ class _Entry:
     inputs: Inputs
     extra_values: Sequence[Mapping[str, Any]] = field(default=(), repr=False)
     extra_gaps: Sequence[RenderGap] = ()
+    deployed_directories: Sequence[str] | None = None
+    """Set if its remote chart may deploy this repository, as in `find_deploying_charts`."""
 
     @property
     def source(self) -> ObjectSource:
@@ -307,6 +318,29 @@ class _Walk:
         elif finder and entries and side.context.config.follow:
             deploys_files = partial(may_deploy_files, await finder.list_charts())
             await self._search(deploys_files, entries, _Need.DEPLOYS_FILES)
+        if finder and side.context.config.follow:
+            await self._mark_deploying_charts(side, entries)
+
+    async def _mark_deploying_charts(self, side: WalkedSide, entries: Sequence[_Entry]) -> None:
+        """Select the remote charts whose values name this repository, and their parents."""
+        repository = side.list_repository_names()
+        may_have_chart = partial(may_have_deploying_chart, repository)
+        await self._search(may_have_chart, entries, _Need.DEPLOYS_FILES)
+
+        charts = {
+            entry.key: ChartValues(list(list_values(entry.source)), entry.inputs.paths)
+            for entry in entries
+            if entry.inputs.has_remote_charts
+        }
+        if not charts:
+            return
+
+        directories = await self._isolation.run(
+            find_deploying_charts, side.context.root, charts, repository
+        )
+        for entry in entries:
+            entry.deployed_directories = directories.get(entry.key)
+        self._mark_needed(directories, _Need.DEPLOYS_FILES)
 
     def _count_bytes(self, inputs: Inputs) -> None:
         self._input_bytes += inputs.estimate_bytes()
@@ -328,10 +362,15 @@ class _Walk:
         if self._finder is None:
             return
         inspector = SourceInspector(self._finder, entry.side.context)
+        hidden = Inputs()
         for owner in _list_hidden_owners(render):
-            entry.inputs |= await find_owner_inputs(inspector, owner, entry.side.candidates)
-            if entry.inputs.are_changed_by(self._finder.changes):
-                self._mark_affected([entry.key])
+            hidden |= await find_owner_inputs(inspector, owner, entry.side.candidates)
+        if render.lacks_objects and entry.deployed_directories is not None:
+            hidden |= await find_deployed_inputs(inspector, entry.deployed_directories)
+
+        entry.inputs |= hidden
+        if hidden.are_changed_by(self._finder.changes):
+            self._mark_affected([entry.key])
 
     async def _render(self, entry: _Entry) -> Render:
         owners = entry.source.owners

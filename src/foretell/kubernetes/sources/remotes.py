@@ -111,7 +111,7 @@ def choose_repository(
     if not location.url or location.archive:
         return location.url or None
     url = _require_url(location.url)
-    planned_repo_urls = _list_planned_urls(config)
+    planned_repo_urls = list_planned_urls(config)
     if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
         if not is_other_revision(location, config):
             return None
@@ -144,7 +144,7 @@ def is_other_revision(location: GitPath, config: FolderConfig) -> bool:
     if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
         return False
     url = parse_source_url(location.url)
-    return bool(url and any(is_same_repository(url, x) for x in _list_planned_urls(config)))
+    return bool(url and any(is_same_repository(url, x) for x in list_planned_urls(config)))
 
 
 def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
@@ -153,7 +153,7 @@ def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
     Other unlisted URLs may be mirrors or forks of the planned repository.
     """
     url = parse_source_url(location.url)
-    planned = list(filter(None, map(parse_source_url, _list_planned_urls(config))))
+    planned = list(filter(None, map(parse_source_url, list_planned_urls(config))))
     if url is None or url.host not in {other.host for other in planned}:
         return False
     names = {posixpath.basename(other.repository) for other in planned}
@@ -166,7 +166,7 @@ def may_be_mirror(location: GitPath, config: FolderConfig) -> bool:
     if url is None:
         return False
     name = posixpath.basename(url.repository)
-    planned = filter(None, map(parse_source_url, _list_planned_urls(config)))
+    planned = filter(None, map(parse_source_url, list_planned_urls(config)))
     return any(x.host != url.host and posixpath.basename(x.repository) == name for x in planned)
 
 
@@ -175,11 +175,12 @@ def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
     if location.archive is None:
         return False
     address = f"{location.archive.url}/{location.archive.name}".lower()
-    planned = filter(None, map(parse_source_url, _list_planned_urls(config)))
+    planned = filter(None, map(parse_source_url, list_planned_urls(config)))
     return any(f"/{posixpath.basename(url.repository).lower()}" in address for url in planned)
 
 
-def _list_planned_urls(config: FolderConfig) -> list[str]:
+def list_planned_urls(config: FolderConfig) -> list[str]:
+    """Return the known and the assumed URLs of the planned repository."""
     return list(filter(None, (config.repo_url, *config.repo_aliases, *config.assumed_aliases)))
 
 

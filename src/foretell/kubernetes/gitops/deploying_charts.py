@@ -1,0 +1,149 @@
+"""Find the remote charts whose values point back to the planned repository.
+
+Such a chart may create Flux or Argo CD objects that deploy this repository's files:
+
+    values:
+      git: {url: https://github.com/acme/shop, path: ./base}
+
+So a plan has to render it, even if the change doesn't touch it. If the download fails, the objects
+are unknown, and the paths in the values are the best evidence of what they would deploy.
+"""
+
+import posixpath
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import ForetellError
+from foretell.kubernetes.inputs import Vocabulary, read_input
+from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
+from foretell.system.tree import join_without_links
+from foretell.text.yaml import load_documents
+
+_PATH_KEY = re.compile(r"(?i)(?:path|dir|directory|directorie|folder)s?\Z")
+_SOURCE_KEY = re.compile(r"(?i)source|repo")
+_CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
+_MAX_FILE_BYTES = 1024**2
+
+_Field = tuple[tuple[str, ...], str]
+"""The keys that lead to a string in Helm values, and the string."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChartValues:
+    """The inline values of a source with a remote chart, and the files that it reads."""
+
+    inline: Sequence[Mapping[str, Any]] = field(repr=False)
+    files: frozenset[str]
+
+
+@dataclass(frozen=True)
+class RepositoryNames:
+    """How values can refer to the planned repository: by a URL, or by a Flux GitRepository."""
+
+    urls: Sequence[str] = field(repr=False)
+    git_repositories: Collection[str]
+
+    def is_in_field(self, keys: Sequence[str], text: str) -> bool:
+        """Return whether a field of the values names the repository."""
+        if text in self.git_repositories:
+            # `flux-system` is also the name of a namespace.
+            is_namespace = "namespace" in keys[-1].lower()
+            return not is_namespace and any(map(_SOURCE_KEY.search, keys[-2:]))
+
+        url = parse_source_url(text) if ":" in text else None
+        return url is not None and any(is_same_repository(url, own) for own in self.urls)
+
+    @cached_property
+    def pattern(self) -> re.Pattern[bytes]:
+        """Matches each text that may have such a field, without parsing it."""
+        names = "|".join(map(re.escape, sorted(self.git_repositories)))
+        alternatives = [rf"""(?:name|repo\w{{0,9}}|source\w{{0,9}})["']?: *["']?(?:{names})"""]
+        for url in filter(None, map(parse_source_url, self.urls)):
+            name = re.escape(posixpath.basename(url.repository))
+            alternatives.append(rf"{re.escape(url.host)}[:/][\w./:~-]{{0,200}}?\b{name}")
+        return re.compile(rf"(?i)(?:{'|'.join(alternatives)})(?![\w-])".encode())
+
+
+def may_have_deploying_chart(repository: RepositoryNames, source: Vocabulary) -> bool:
+    """Return whether a source may have a HelmRelease whose values name the repository."""
+    return source.mentions("HelmRelease") and source.has_match(repository.pattern)
+
+
+def find_deploying_charts(
+    root: Path, sources: Mapping[str, ChartValues], repository: RepositoryNames
+) -> dict[str, list[str]]:
+    """Map the key of each source whose values name the repository to the directories they name.
+
+    The list is empty if the values name no directory, so that the chart may deploy any file.
+    """
+    files = {path for values in sources.values() for path in values.files if _may_be_values(path)}
+    naming_files = {path for path in files if _names_repository(root, path, repository)}
+
+    directories_by_source = {}
+    for key, values in sources.items():
+        fields = list(_list_fields(values.inline))
+        is_named_inline = any(repository.is_in_field(*field) for field in fields)
+        if not is_named_inline and naming_files.isdisjoint(values.files):
+            continue
+
+        for path in values.files & files:
+            fields += _list_fields(_parse_values(read_input(root, path)))
+        directories_by_source[key] = _list_directories(root, fields)
+    return directories_by_source
+
+
+def _may_be_values(path: str) -> bool:
+    return path.endswith((".yaml", ".yml", ".json")) and not _CHART_METADATA.search(path)
+
+
+def _names_repository(root: Path, path: str, repository: RepositoryNames) -> bool:
+    content = read_input(root, path)
+    if not repository.pattern.search(content):
+        return False
+    return any(repository.is_in_field(*field) for field in _list_fields(_parse_values(content)))
+
+
+def _parse_values(content: str | bytes) -> list[dict[str, Any]]:
+    """Return the maps in a YAML text. Manifests beside a kustomization's chart are left out."""
+    if len(content) > _MAX_FILE_BYTES:
+        return []
+    with suppress(ForetellError):
+        documents = (document.value for document in load_documents(content, source="values"))
+        return [
+            x for x in documents if isinstance(x, dict) and not {"kind", "metadata"} <= x.keys()
+        ]
+    return []
+
+
+def _list_fields(value: Any, keys: tuple[str, ...] = ("",)) -> Iterator[_Field]:
+    if isinstance(value, Mapping):
+        for key, child in value.items():
+            yield from _list_fields(child, (*keys, str(key)))
+    elif isinstance(value, list | tuple):
+        for child in value:
+            yield from _list_fields(child, keys)
+    elif isinstance(value, str) and keys[-2:] == ("helm", "values"):
+        yield from _list_fields(_parse_values(value))  # Argo CD also accepts values as text
+    elif isinstance(value, str):
+        yield keys, value
+
+
+def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
+    """Return the existing directories that fields such as `path` name, or none for the root."""
+    directories = set()
+    for keys, text in fields:
+        # An absolute path is a URL's or a container's.
+        if not _PATH_KEY.search(keys[-1]) or not text or text.startswith("/"):
+            continue
+
+        name = posixpath.normpath(text.partition("*")[0] or ".")
+        if name == ".":
+            return []
+        if (path := join_without_links(root, name)) and path.is_dir():
+            directories.add(name)
+    return sorted(directories)
