@@ -54,6 +54,7 @@ _API_VERSIONS = {
     "Kustomization": "kustomize.toolkit.fluxcd.io/v1",
     "OCIRepository": "source.toolkit.fluxcd.io/v1",
     "ResourceSet": "fluxcd.controlplane.io/v1",
+    "ResourceSetInputProvider": "fluxcd.controlplane.io/v1",
 }
 
 

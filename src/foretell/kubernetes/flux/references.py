@@ -14,13 +14,16 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
 from foretell.reasons import Reason
-from foretell.text.nested import find_maps, find_strings, get_field, get_map
+from foretell.text.nested import find_maps, find_strings, get_field, get_map, get_maps
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
 """The kinds that are a Secret, or from which a controller creates one."""
 BOOTSTRAP_REPOSITORY = "flux-system"
 """The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
 _REFERENCED_KINDS = ("ConfigMap", "Secret", "Repository", "HelmChart")
+_INPUT_PROVIDER = "ResourceSetInputProvider"
+_ANY_NAME = ""
+"""Stands for the objects that a label selector matches."""
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
 _PATH_IN_TEMPLATE = re.compile(r"\b(?:path|chart): [\"']?+([\w./-]*+)([<$]?)")
 _MAX_INCLUDES = 20
@@ -28,7 +31,8 @@ _MAX_INCLUDES = 20
 
 def can_be_referenced(candidate: RenderedObject) -> bool:
     """Return whether a reference in a Flux object, such as `valuesFrom`, may lead to this one."""
-    return candidate.kind in ("ConfigMap", *SECRET_KINDS) or candidate.group.startswith("source.")
+    is_data = candidate.kind in ("ConfigMap", _INPUT_PROVIDER, *SECRET_KINDS)
+    return is_data or candidate.group.startswith("source.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +54,14 @@ class FluxReference:
         """Return the reference to an object. An ExternalSecret stands for its Secret."""
         kind = "Secret" if item.kind.endswith("Secret") else item.kind
         return cls(item.cluster, kind, item.namespace, item.name)
+
+
+def list_references_to(item: RenderedObject) -> list[FluxReference]:
+    """Return all references that may lead to an object, including that of a selector."""
+    reference = FluxReference.to(item)
+    if item.kind == _INPUT_PROVIDER:
+        return [reference, replace(reference, name=_ANY_NAME)]
+    return [reference]
 
 
 def make_own_source(reference: FluxReference) -> RenderedObject:
@@ -74,6 +86,10 @@ def list_references(
 
 
 def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
+    for entry in get_maps(owner.value, "spec", "inputsFrom"):
+        name = str(entry.get("name") or _ANY_NAME)
+        yield FluxReference(owner.cluster, _INPUT_PROVIDER, owner.namespace, name)
+
     for entry in find_maps(owner.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
         kind, name = str(entry.get("kind")), str(entry.get("name"))
         if included := get_field(entry, "repository", "name"):

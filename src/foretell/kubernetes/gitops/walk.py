@@ -17,7 +17,7 @@ from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, list_topics
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.deploying_charts import (
@@ -469,7 +469,7 @@ class _Walk:
     async def _find_referring_owners(self, changed: Sequence[RenderedObject]) -> None:
         """Select the Flux objects that name a changed object, and the sources that may have one."""
         # An object that can't be read can change without a change in the specs that name it.
-        references = set(map(FluxReference.to, changed))
+        references = {reference for item in changed for reference in list_references_to(item)}
         for entry in self._entries:
             if references.intersection(entry.source.references):
                 self._mark_affected([entry.key])
@@ -481,7 +481,7 @@ class _Walk:
                 if item.kind == "HelmChart" and _has_source(item, references):
                     charts.append(item)
         for item in filter(can_be_referenced, (*changed, *charts)):
-            referenced[item.cluster].add(FluxReference.to(item))
+            referenced[item.cluster].update(list_references_to(item))
         await self._search_clusters(may_refer_to_any, referenced, _Need.REFERS)
 
     async def _find_neighbors(
