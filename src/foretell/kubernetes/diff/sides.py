@@ -109,9 +109,10 @@ def _read_variants(
         return [(manifest.identity, normalizer.normalize(manifest)) for manifest in manifests]
 
     namespace = options.default_namespace
+    current_namespace = options.current_namespace or namespace
     extras = parse_renders(
         [
-            RawRender(options.current_variants, options.current_source, namespace),
+            RawRender(options.current_variants, options.current_source, current_namespace),
             RawRender(options.proposed_variants, options.proposed_source, namespace),
         ]
     )

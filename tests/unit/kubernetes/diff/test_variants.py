@@ -43,3 +43,14 @@ def test_a_value_that_was_random_before_makes_no_variant() -> None:
         proposed_variants=others[3],
     )
     assert not list_specs(compare(first, second, options))
+
+
+def test_rules_get_a_variant_that_moves_to_another_namespace() -> None:
+    options = CompareOptions(
+        current_namespace="old",
+        default_namespace="new",
+        current_variants=BAD,
+        proposed_variants=BAD,
+    )
+
+    assert list_specs(compare(GOOD, GOOD, options)) == [{"hostNetwork": True}]
