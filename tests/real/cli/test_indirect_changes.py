@@ -43,3 +43,34 @@ async def test_an_input_provider_affects_its_resource_sets(
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     assert result.risk == expected_risk, result.comment
+
+
+def encrypt_for(*recipients: str, key: str = "age") -> str:
+    field = {"age": "recipient", "pgp": "fp", "kms": "arn"}[key]
+    sops = {key: [{field: name, "enc": "wrapped"} for name in recipients]}
+    return manifest(
+        "Secret", "db", stringData={"a": "ENC[AES256_GCM,data:YQ==,type:str]"}, sops=sops
+    )
+
+
+@pytest.mark.parametrize("key", ["age", "pgp", "kms"])
+@pytest.mark.parametrize(
+    ("recipients", "note"),
+    [
+        (["kim"], "can still decrypt"),
+        (["kim", "cluster", "guest"], "who gets access"),
+        (["cluster", "kim"], None),
+    ],
+    ids=["removed", "added", "reordered"],
+)
+async def test_other_sops_recipients_need_review(
+    shop: Shop, key: str, recipients: list[str], note: str | None
+) -> None:
+    files = deploy("db", decryption={"provider": "sops"})
+    files["db/secret.yaml"] = encrypt_for("kim", "cluster", key=key)
+
+    branches = shop.propose(files, {"db/secret.yaml": encrypt_for(*recipients, key=key)})
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.risk == ("review" if note else "none")
+    assert note is None or note in result.comment

@@ -19,6 +19,7 @@ from foretell.engine.coverage.inputs import (
     describe_image_automation,
     may_have_objects,
 )
+from foretell.engine.coverage.sops import describe_recipient_change
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, Coverage
@@ -157,6 +158,7 @@ class FileAccounting:
             is_only = _is_for_kubernetes(input_type) and not self._is_configuration(path)
             is_only = is_only and not changes_a_program(path, self._files)
             note = describe_image_automation(path, self._files)
+            note = note or describe_recipient_change(*self._files.read(path))
             return ChangedFile(
                 path, Coverage.PLANNED, targets, note, charts, is_only_input=is_only and not note
             )
