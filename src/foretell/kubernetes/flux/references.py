@@ -95,7 +95,9 @@ def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
         if included := get_field(entry, "repository", "name"):
             kind, name = "GitRepository", str(included)
         is_bootstrap = (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY)
-        if kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
+        # A FluxInstance's `sync` has a kind too, but defines that source and needs no name.
+        is_reference = bool(included or entry.get("name")) and "url" not in entry
+        if is_reference and kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
             namespace = str(entry.get("namespace") or owner.namespace)
             yield FluxReference(owner.cluster, kind, namespace, name)
 
