@@ -28,7 +28,7 @@ from foretell.kubernetes.diff import (
     compare,
     make_kind_result,
 )
-from foretell.kubernetes.diff.comparison import deletes_from_cluster
+from foretell.kubernetes.diff.comparison import are_all_deleted
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.object_rules import JqFilters
 from foretell.kubernetes.diff.owners import Owners
@@ -408,7 +408,7 @@ async def compare_target(
     """Like `compare_manifests`, and say why a side is missing."""
     diff = await compare_manifests(tools, current, proposed, diff_config)
     warnings = diff.warnings
-    if proposed is None and any(map(deletes_from_cluster, diff.result.resources)):
+    if proposed is None and are_all_deleted(diff.result.resources):
         warnings = (TARGET_REMOVED_NOTE, *warnings)
     if current is None and context.revisions:
         warnings = (*warnings, TARGET_ADDED_NOTE)

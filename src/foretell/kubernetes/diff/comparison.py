@@ -155,8 +155,7 @@ def compare(
         ),
         doubts=(*doubts, *uncertain),
         # The chart still renders the objects that leave its release.
-        deletes_everything=not (sides.new or owners.leaving)
-        and any(map(deletes_from_cluster, changes)),
+        deletes_everything=not (sides.new or owners.leaving) and are_all_deleted(changes),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
         unmasked=unmasked,
@@ -193,12 +192,13 @@ def _join_documents(documents: Iterable[str]) -> str:
     return "---\n".join(text for text in documents if text)
 
 
-def deletes_from_cluster(change: ResourceChange) -> bool:
-    """Return whether the change deletes the object from the cluster.
+def are_all_deleted(changes: Iterable[ResourceChange]) -> bool:
+    """Return whether objects that leave the manifests are all deleted from the cluster.
 
-    False if the object is kept, for example because of `helm.sh/resource-policy: keep`.
+    False if one is kept, for example because of `helm.sh/resource-policy: keep`.
     """
-    return change.effect is Effect.DELETED
+    effects = {change.effect for change in changes}
+    return Effect.DELETED in effects and Effect.KEPT not in effects
 
 
 def _find_redacted_secrets(sides: Sides) -> list[str]:
