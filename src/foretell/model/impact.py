@@ -253,6 +253,8 @@ def _describe_image_change(before: str, after: str) -> str:
     references in full if the registry or path differs, or if the short forms are equal.
     """
     (old_name, old_version), (new_name, new_version) = split_image(before), split_image(after)
+    old_version = shorten(old_version, _MAX_VERSION_LENGTH)
+    new_version = shorten(new_version, _MAX_VERSION_LENGTH)
     reference, _, old_digest = before.partition("@")
     if old_digest and after.startswith(f"{reference}@"):
         old_name = new_name = reference.rpartition("/")[2]
@@ -266,10 +268,10 @@ def _describe_image_change(before: str, after: str) -> str:
 
 
 def split_image(image: str) -> tuple[str, str]:
-    """Split `quay.io/acme/web:v1` into `web` and `v1`. Without a tag, use the shortened digest."""
+    """Split `quay.io/acme/web:v1` into `web` and `v1`. Without a tag, use the digest."""
     repository, _, digest = image.partition("@")
     name, _, tag = repository.rpartition("/")[2].partition(":")
-    return name, shorten(tag or digest or "latest", _MAX_VERSION_LENGTH)
+    return name, tag or digest or "latest"
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:

@@ -18,7 +18,7 @@ from foretell.report.updates import (
 )
 
 _STANDS_FOR_APPLICATION = frozenset(
-    {"Application", "ApplicationSet", "HelmRelease", "Kustomization", "Namespace"}
+    {"Application", "ApplicationSet", "HelmRelease", "Kustomization"}
     | {"Deployment", "StatefulSet", "DaemonSet", "Rollout"}
 )
 """An application comes and goes with an object of such a kind that has its name."""

@@ -30,7 +30,14 @@ from foretell.report.applications import ApplicationChange
 from foretell.report.doubts import name_cause
 from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
 from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
-from foretell.report.places import Places, format_code, is_stack, join_applications, quote_name
+from foretell.report.places import (
+    Places,
+    format_code,
+    is_stack,
+    join_applications,
+    quote_change,
+    quote_name,
+)
 from foretell.report.sentences import format_update, is_named_by, name_field
 from foretell.report.updates import Update, find_new_versions, list_other_fields
 from foretell.text.diff.fields import FieldAction
@@ -459,7 +466,7 @@ class _Writer:
         if old is None or new is None:
             return None
         subject, _, targets = self._describe_subject(self._applications)
-        values = f"{_quote_value(old)} → {_quote_value(new)}"
+        values = " → ".join(_quote_values(old, new))
         headline = Headline(f"{subject}: {quote_name(name)} {values}", new_value=new)
         return self._locate(headline, targets)
 
@@ -525,8 +532,9 @@ def _choose_update(application: ApplicationChange) -> Update | None:
     return max((*application.charts, *application.images), key=rank, default=None)
 
 
-def _quote_value(text: str) -> str:
-    return text if text.isdecimal() else quote_name(text)
+def _quote_values(old: str, new: str) -> tuple[str, str]:
+    quoted_old, quoted_new = quote_change(old, new)
+    return old if old.isdecimal() else quoted_old, new if new.isdecimal() else quoted_new
 
 
 def _summarize_terraform(rollup: TargetRollup) -> str:

@@ -4,10 +4,12 @@ A target has up to four names: its deployment, environment, cluster and applicat
 repeat each other, so a report uses only one for the application, and one for the place.
 """
 
+import operator
 import posixpath
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 
 from foretell.model.names import is_collection
 from foretell.model.result import ResourceChange
@@ -18,6 +20,8 @@ Scopes = frozenset[tuple[str, str]]
 """Pairs of a stack, or "" for Kubernetes, and a place. Each pair has its own objects."""
 MAX_NAMED_PLACES = 3
 _MAX_NAME_LENGTH = 40
+_KEPT_PREFIX_LENGTH = len("sha-1234567")
+_CONTEXT_LENGTH = 4
 _PLAIN_WORD = re.compile(r"[A-Za-z0-9](?:[\w./+-]{0,38}[A-Za-z0-9])?", re.ASCII)
 _OWN_WORDS = frozenset({"no", "nothing", "none", "zero", "0", "all", "it", "the", "routine"})
 """As a name, one of these would read like Foretell's verdict: "No changes on prod"."""
@@ -32,6 +36,24 @@ def quote_name(name: str) -> str:
     if _PLAIN_WORD.fullmatch(name) and name.lower() not in _OWN_WORDS:
         return name
     return format_code(name, _MAX_NAME_LENGTH)
+
+
+def quote_change(old: str, new: str) -> tuple[str, str]:
+    """Return two values like `quote_name`, but keep the part in which they differ.
+
+    Two commits with the same abbreviation become `sha-9b98c57…0a0a1` and `sha-9b98c57…0a0a2`.
+    """
+    if old == new or quote_name(old) != quote_name(new):
+        return quote_name(old), quote_name(new)
+
+    common_length = len(list(takewhile(bool, map(operator.eq, old, new))))
+    start = max(common_length - _CONTEXT_LENGTH, _KEPT_PREFIX_LENGTH)
+
+    def quote_excerpt(text: str) -> str:
+        excerpt = shorten(text[start:], _KEPT_PREFIX_LENGTH)
+        return format_code(f"{text[:_KEPT_PREFIX_LENGTH]}…{excerpt}")
+
+    return quote_excerpt(old), quote_excerpt(new)
 
 
 def format_code(text: str, limit: int = 120) -> str:

@@ -23,7 +23,7 @@ from foretell.model.result import (
     ResourceChange,
 )
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.places import format_code, quote_name
+from foretell.report.places import format_code, quote_change, quote_name
 from foretell.report.updates import Update, list_image_updates, list_other_fields
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
 from foretell.text.wording import format_count, join_with_and
@@ -112,7 +112,7 @@ def reword_titles(message: str) -> str:
 
 def format_update(update: Update, context: str = "") -> str:
     """Return `1.8.2 → 1.9.0`, after the name of the chart or image unless `context` has that."""
-    versions = f"{quote_name(update.old)} → {quote_name(update.new)}"
+    versions = " → ".join(quote_change(update.old, update.new))
     return versions if is_named_by(update, context) else f"{quote_name(update.name)} {versions}"
 
 

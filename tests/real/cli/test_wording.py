@@ -1,0 +1,86 @@
+"""A comment describes these changes without a false or a needless statement."""
+
+import re
+
+import pytest
+
+from tests.ci_jobs import Edits
+from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import URL
+from tests.real.gitops import DEPLOYMENT, manifest
+
+WEB = {"apps/web/web.yaml": DEPLOYMENT}
+APPLICATION = manifest(
+    "Application",
+    "web",
+    source={"repoURL": URL, "path": "apps/web"},
+    destination={"server": "https://kubernetes.default.svc", "namespace": "web"},
+)
+FLUX_INSTANCE = """\
+apiVersion: fluxcd.controlplane.io/v1
+kind: FluxInstance
+metadata: {name: flux, namespace: flux-system}
+spec:
+  distribution: {version: 2.6.x}
+  sync: {kind: GitRepository, url: "%s", ref: refs/heads/main, path: clusters/prod}
+"""
+
+
+async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+    return await shop.plan_pull_request(shop.propose(files, edits), "--no-validate")
+
+
+async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) -> None:
+    files = WEB | {"argocd/web.yaml": APPLICATION}
+
+    result = await plan(shop, files, {"apps/web/namespace.yaml": manifest("Namespace", "web")})
+
+    assert result.plans[0]["headline"] == "web changes"
+
+
+@pytest.mark.parametrize(
+    ("files", "edits"),
+    [
+        ({}, {"argocd/web.yaml": None}),
+        ({}, {"argocd/web.yaml": "# nothing"}),
+        (
+            {"argocd/kustomization.yaml": "resources: [web.yaml]"},
+            {"argocd/web.yaml": None, "argocd/kustomization.yaml": "resources: []"},
+        ),
+    ],
+    ids=["deleted file", "emptied file", "kustomization"],
+)
+async def test_objects_that_stay_are_not_also_deleted(
+    shop: Shop, files: Edits, edits: Edits
+) -> None:
+    result = await plan(shop, {**WEB, "argocd/web.yaml": APPLICATION, **files}, edits)
+
+    assert "Stays" in result.comment
+    assert "everything is deleted" not in result.text
+
+
+async def test_a_flux_instance_names_no_missing_repository(shop: Shop) -> None:
+    path = "clusters/prod/flux.yaml"
+    instance = FLUX_INSTANCE % URL
+
+    result = await plan(shop, {path: instance}, {path: instance.replace("2.6", "2.7")})
+
+    assert "None" not in result.comment
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "image: web:sha-9b98c57" + "ab" * 16,
+        "image: web:release-" + "candidate-" * 5,
+        "image: web, workingDir: sha-9b98c57" + "ab" * 16,
+    ],
+    ids=["commit", "long tag", "other field"],
+)
+async def test_values_that_differ_only_at_the_end_look_different(shop: Shop, line: str) -> None:
+    old, new = (DEPLOYMENT.replace('image: "web:1"', f"{line}{digit}") for digit in "12")
+
+    result = await plan(shop, {"k8s/web.yaml": old}, {"k8s/web.yaml": new})
+
+    assert result.changes
+    assert not re.search(r"(\S+) → \1(?!\S)", result.comment), result.comment
