@@ -84,3 +84,39 @@ async def test_values_that_differ_only_at_the_end_look_different(shop: Shop, lin
 
     assert result.changes
     assert not re.search(r"(\S+) → \1(?!\S)", result.comment), result.comment
+
+
+KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 110\n"
+
+
+@pytest.mark.parametrize("path", ["nodes/kubelet.yaml", "k8s/kubelet.yaml"])
+async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: str) -> None:
+    files = {"k8s/web.yaml": DEPLOYMENT, "k8s/kustomization.yaml": "resources: [web.yaml]"}
+
+    result = await plan(shop, files | {path: KUBELET}, {path: KUBELET.replace("110", "250")})
+
+    assert result.risk == "review"
+    assert "Not covered" not in result.comment
+
+
+@pytest.mark.parametrize(
+    ("files", "is_warned"),
+    [
+        ({"README.md": "![](images/a.png)", "k8s/kustomization.yaml": "images: []"}, False),
+        ({"k8s/kustomization.yaml": "resources: [../images/base]"}, True),
+        ({"stacks/db/main.tf": 'module "a" { source = "../../images//db" }'}, True),
+        ({"live/terragrunt.hcl": 'terraform { source = "${get_repo_root()}/images" }'}, True),
+    ],
+    ids=["pictures", "kustomization", "Terraform", "Terragrunt"],
+)
+async def test_a_submodule_is_not_covered_only_if_something_refers_to_it(
+    shop: Shop, files: dict[str, str], is_warned: bool
+) -> None:
+    branches = shop.propose(WEB | files, {"README.md": "new"})
+    branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},images")
+    branches.git("commit", "--message", "Add a submodule")
+
+    result = await shop.plan_on_laptop("--no-validate")
+
+    coverage = {file["path"]: file["coverage"] for file in result.plans[0]["changedFiles"]}
+    assert coverage["images"] == ("not-covered" if is_warned else "no-input")

@@ -62,6 +62,9 @@ class Files:
     def is_submodule(self, path: str) -> bool:
         return path == "vendor/platform"
 
+    def is_referenced(self, path: str) -> bool:
+        return True
+
 
 def account(
     path: str,

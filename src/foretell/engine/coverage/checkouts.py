@@ -1,14 +1,21 @@
 """Read the checkouts of two revisions, to account for the files that differ."""
 
 import os
+import posixpath
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.system.tree import safe_join
+from foretell.system.tree import list_entries, safe_join
 
 _MAX_BYTES = 256 * 1024
+_REFERRING_FILE = re.compile(
+    r"(?!\.|docs?/).*\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue)"
+)
+_PATH_WORD = re.compile(r"(?<![\w./-])[\w./-]++(?!:)")
+"""Matches a word that may be a path. A key such as `images:` is none."""
 
 
 class ComparedCheckouts:
@@ -39,6 +46,25 @@ class ComparedCheckouts:
         # A checkout has an empty folder in its place.
         folders = (root / path for root in (self._base, self._head))
         return any(os.path.isdir(folder) and not os.listdir(folder) for folder in folders)
+
+    def is_referenced(self, path: str) -> bool:
+        name = posixpath.basename(path)
+        for file in filter(_REFERRING_FILE.fullmatch, list_entries(self._head, "")):
+            text = _read_start(self._head, file)
+            if name in text and _names_path(text, posixpath.dirname(file), path):
+                return True
+        return False
+
+
+def _names_path(text: str, directory: str, path: str) -> bool:
+    """Return whether a word leads to the path, from the file's directory or from the root."""
+    for word in _PATH_WORD.findall(text):
+        # A leading slash is left of `file://` or `${path.module}/`.
+        relative = word.lstrip("/")
+        for candidate in (relative, posixpath.join(directory, relative)):
+            if f"{posixpath.normpath(candidate)}/".startswith(f"{path}/"):
+                return True
+    return False
 
 
 def _read_start(root: Path, path: str) -> str:

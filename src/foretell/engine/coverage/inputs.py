@@ -22,6 +22,9 @@ class ComparedFiles(Protocol):
     def is_submodule(self, path: str) -> bool:
         """Return whether a changed path is a git submodule in either revision."""
 
+    def is_referenced(self, path: str) -> bool:
+        """Return whether a manifest or infrastructure code names a directory or a path in it."""
+
     def name_renderer(self, file_name: str) -> str:
         """Return the name of the renderer that such a file is written for, or ""."""
 
@@ -121,6 +124,8 @@ _VALUES_PATH = re.compile(r"(?:^|[/._-])values[/._-]")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
 _API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
 _OTHER_API = re.compile(r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/")
+_COMPONENT_API = re.compile(r"(?:(?!kustomize)\w+\.config|apiserver|audit|kubeadm)\.k8s\.io/")
+_METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
 
 
 def may_have_objects(input_type: str) -> bool:
@@ -197,7 +202,18 @@ def classify_file(path: str, files: ComparedFiles) -> str | None:
     if _SOURCE_CODE.fullmatch(name):
         # Programs for Pulumi or a CDK are source code too.
         return neighbor_type if neighbor_type is InputType.OTHER_TOOL else None
+    if neighbor_type in (None, InputType.KUSTOMIZE) and _is_component_config(path, files):
+        return None
     return neighbor_type or _classify_content(path, files)
+
+
+def _is_component_config(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file configures a program such as the kubelet, and has no API object."""
+    text = "\n".join(files.read(path))
+    versions = _API_VERSION_VALUE.findall(text)
+    if not versions or _METADATA.search(text):
+        return False
+    return all(map(_COMPONENT_API.match, versions))
 
 
 def _is_for_other_api(path: str, files: ComparedFiles) -> bool:
@@ -242,7 +258,7 @@ def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
     if _ENV_FILE.fullmatch(posixpath.basename(path)):
         return InputType.ENV
     if files.is_submodule(path):
-        return InputType.SUBMODULE
+        return InputType.SUBMODULE if files.is_referenced(path) else None
     if posixpath.basename(path) == "index.yaml" and _is_chart_index(path, files):
         return None
     if any(map(_API_VERSION.search, files.read(path))):
