@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.helmfile.inputs import add_possible_inputs
+from foretell.kubernetes.helmfile.inputs import add_named_inputs, add_possible_inputs
 from foretell.system.reads import Reads
 from tests.real.gitops import write_files
 
@@ -30,3 +30,45 @@ def test_the_releases_of_another_helmfile_count_only_if_it_may_be_included(
     add_possible_inputs(reads := Reads(tmp_path), "boot/apps.yaml")
     assert "apps/cilium/values.yaml" in reads.paths
     assert ("apps/gateway/values.yaml" in reads.paths) == reads_gateway
+
+
+ROOT_FILES = {
+    "docs/a.yaml": "",
+    "apps/docs/helmfile.yaml": "releases: [{name: docs, chart: '{{ .Values.chart }}'}]",
+    "apps/reader/helmfile.yaml": "releases: [{values: [../../docs/a.yaml]}]",
+    "config/base.yaml": "releases: [{name: a, chart: docs}]",
+    "config/literal.yaml.gotmpl": 'a: {{ readFile "docs/a.yaml" }}',
+    "config/computed.yaml.gotmpl": "a: {{ readFile .Values.file }}",
+    "config/plain.yaml": "docs: {enabled: true}",
+}
+
+
+@pytest.mark.parametrize(
+    ("helmfile", "reads_docs"),
+    [
+        ("helmfiles: [apps/docs/helmfile.yaml]", False),
+        ("releases: [{name: a, chart: acme/a, values: [config/plain.yaml]}]", False),
+        ("helmfiles:\n- path: apps/docs\n  values:\n  - {{ toYaml .Values }}", False),
+        ("helmfiles: [apps/reader/helmfile.yaml]", True),
+        ("helmfiles: ['*/helmfile.yaml']", True),
+        ("bases:\n- config/base.yaml", True),
+        ("releases: [{chart: .}]", True),
+        ("releases: [{chart: ./docs}]", True),
+        ("releases: [{values: [docs/a.yaml]}]", True),
+        ("releases: [{values: ['do{{ .Values.end }}/a.yaml']}]", True),
+        ("releases: [{values: ['{{ .Values.directory }}/a.yaml']}]", True),
+        ("releases: [{values: [config/literal.yaml.gotmpl]}]", True),
+        ("releases: [{values: [config/computed.yaml.gotmpl]}]", True),
+        ("releases: [{values: [{a: 'ref+file://docs/a.yaml'}]}]", True),
+        ('a: {{ exec "sh" (list "generate") }}', True),
+    ],
+)
+def test_a_root_helmfile_reads_only_the_paths_that_it_may_name(
+    tmp_path: Path, helmfile: str, reads_docs: bool
+) -> None:
+    write_files(tmp_path, ROOT_FILES | {"helmfile.yaml": helmfile})
+    reads = Reads(tmp_path)
+
+    add_named_inputs(reads, "helmfile.yaml")
+
+    assert ("docs/a.yaml" in reads.paths) == reads_docs

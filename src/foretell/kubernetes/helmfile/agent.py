@@ -22,7 +22,7 @@ from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.skipped import may_deploy_files
 from foretell.kubernetes.helmfile.cli import build_helmfile
-from foretell.kubernetes.helmfile.inputs import add_possible_inputs
+from foretell.kubernetes.helmfile.inputs import add_named_inputs, add_possible_inputs
 from foretell.kubernetes.helmfile.releases import (
     HelmfileRelease,
     ReleaseSet,
@@ -151,7 +151,7 @@ class HelmfileAgent(ManifestsAgent):
 async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool:
     """Return whether no changed file is near enough for the helmfile or its releases to read."""
     for side in opened:
-        inputs, _ = await finder.run(side.checkout.root, add_possible_inputs, side.checkout.path)
+        inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
         if inputs.are_changed_by(finder.changes):
             return False
     # Its releases can have Flux or Argo CD objects, which deploy files anywhere.

@@ -5,6 +5,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence, Set
 
+from foretell.kubernetes.helmfile.root_paths import WHOLE_REPOSITORY, list_bases, list_named_paths
 from foretell.kubernetes.inputs import read_input
 from foretell.system.reads import Reads, list_paths_to_parents
 
@@ -35,11 +36,55 @@ def add_possible_inputs(reads: Reads, path: str) -> None:
     """
     start = reads.add(path) or ""
     own_folder = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
+    _add_reachable_files(reads, start, own_folder, named_paths=None)
+
+
+def add_named_inputs(reads: Reads, path: str) -> None:
+    """Like `add_possible_inputs`, but record only the named paths of the root directory."""
+    start = reads.add(path) or ""
+    if "/" in start or not os.path.isfile(reads.root / start):
+        add_possible_inputs(reads, path)
+        return
+
+    named_paths = _NamedPaths(reads, start)
+    _add_reachable_files(reads, start, "", named_paths)
+
+
+class _NamedPaths:
+    """Collects the paths that the files of a root helmfile name. See `root_paths.py`."""
+
+    def __init__(self, reads: Reads, helmfile: str) -> None:
+        self._reads = reads
+        self._top_names = os.listdir(reads.root)
+        self._bases = set[str]()
+        self.patterns = {helmfile, *(name for name in self._top_names if name.endswith(".lock"))}
+
+    def add_file(self, file: str, text: str) -> None:
+        """Add the paths in a file. A base is only recognized after the helmfile that lists it."""
+        is_in_root = "/" not in file or file in self._bases
+        if is_in_root:
+            for pattern in list_bases(text):
+                self._bases.update(self._reads.add_files(pattern))
+
+        for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
+            if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
+                self.patterns.add(pattern)
+
+    def _may_exist(self, pattern: str) -> bool:
+        first_name = posixpath.normpath(pattern).partition("/")[0]
+        return any(name.startswith(first_name.rstrip("{$*%?")) for name in self._top_names)
+
+
+def _add_reachable_files(
+    reads: Reads, start: str, own_folder: str, named_paths: _NamedPaths | None
+) -> None:
     folders = {own_folder}
     references, words, visited = {""}, {"default"}, set[str]()
     other_helmfiles = _list_other_helmfiles(reads, start, own_folder)
     while True:
         patterns = {posixpath.join(folder, name) for folder in folders for name in references}
+        if named_paths:
+            patterns = (patterns - {""}) | named_paths.patterns
         files = {file for pattern in patterns for file in _add_files(reads, pattern, words)}
         if files <= visited:
             return
@@ -48,6 +93,8 @@ def add_possible_inputs(reads: Reads, path: str) -> None:
             is_state = file.endswith(_STATE_SUFFIXES) and "/templates/" not in file
             if is_state and _HAS_OWN_PATHS.search(content):
                 folders.add(folder)
+            if is_state and named_paths:
+                named_paths.add_file(file, content.decode(errors="replace"))
             names_releases = b"releases:" in content or file.startswith(own_folder)
             if is_state and names_releases and file not in other_helmfiles:
                 words.update(_NAME.findall(content.decode(errors="replace")))
