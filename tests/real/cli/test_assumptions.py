@@ -292,6 +292,19 @@ def test_an_error_is_tolerated_only_if_a_deployer_could_avoid_it(
     assert (code, target["hasChanges"]) == (expected_code, None)
 
 
+def test_a_new_application_without_its_directory_blocks(plan: Plan) -> None:
+    """The overlay that gets the Application is rendered standalone."""
+    files = application(plugin={})
+    edits = {
+        OVERLAY: "resources: [../base, db.yaml]",
+        "apps/web/prod/db.yaml": manifest("Application", "db", **make_spec(path="apps/db")),
+    }
+
+    code, _, _ = plan(files, edits)
+
+    assert code == 3
+
+
 def test_a_deployer_of_another_revision_keeps_its_deleted_directory(plan: Plan) -> None:
     code, _, _ = plan(application(targetRevision="v1.0.0"), {OVERLAY: None})
 

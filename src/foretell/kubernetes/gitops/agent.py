@@ -142,6 +142,7 @@ class SourceAgent(KubernetesAgent[C]):
             has_mandatory_rules=context.has_mandatory_rules,
             knows_clusters=last_context.clusters is not None,
             assumed_aliases=last_context.config.assumed_aliases,
+            assumes_sources=context.assumes_sources,
         )
         doubts = [*_find_source_doubts(change, sides), *last_side.notes]
 

@@ -20,19 +20,27 @@ _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 _MISSING_JSONNET_VARIABLE = re.compile(r"undefined external variable|missing argument", re.I)
 
 
-def is_certain_error(gap: RenderGap, pair: SourcePair) -> bool:
-    """Return whether a new error would also occur in the real deployment, whatever that is."""
+def is_certain_error(gap: RenderGap, pair: SourcePair, *, assumes_sources: bool) -> bool:
+    """Return whether a new error would also occur in the real deployment, whatever that is.
+
+    Args:
+        assumes_sources: Whether the planned revision stands in for other branches and tags.
+    """
     if gap.missing_value or gap.check or not gap.is_error:
         return False
     if _VARIABLE.search(gap.message) or _MISSING_JSONNET_VARIABLE.search(gap.message):
         return False
-    if pair.source.owner and not pair.has_same_spec:
-        # The deployer may read another revision, which has other files.
+    if assumes_sources and _may_fit_other_revision(gap, pair):
         return False
 
     if isinstance(gap.error, ChartError):
         return gap.error.failure.is_syntax_error
-    if isinstance(gap.error, MissingPath):
-        named_paths = {posixpath.normpath(path) for path in list_source_paths(pair.source)}
-        return not gap.error.is_ignored and gap.error.path not in named_paths
-    return True
+    return not (isinstance(gap.error, MissingPath) and gap.error.is_ignored)
+
+
+def _may_fit_other_revision(gap: RenderGap, pair: SourcePair) -> bool:
+    """Return whether the deployer's settings may be right for the revision that it really reads."""
+    if not pair.has_same_spec:
+        return True
+    named_paths = {posixpath.normpath(path) for path in list_source_paths(pair.source)}
+    return isinstance(gap.error, MissingPath) and gap.error.path in named_paths

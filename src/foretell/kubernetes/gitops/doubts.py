@@ -49,7 +49,8 @@ class TargetChange:
     """All pairs of a target, and what the doubts of one pair need to know about them.
 
     Unless it `compares_revisions`, the current side is only a record of what was deployed.
-    `knows_clusters` says whether the clusters of Argo CD are known.
+    `knows_clusters` says whether the clusters of Argo CD are known. With `assumes_sources`, the
+    planned revision stands in for other branches and tags.
     """
 
     pairs: SourcePairs
@@ -57,6 +58,7 @@ class TargetChange:
     has_mandatory_rules: bool
     knows_clusters: bool
     assumed_aliases: Sequence[str] = ()
+    assumes_sources: bool = False
 
     @cached_property
     def current_objects(self) -> dict[tuple[str, ...], RenderedObject]:
@@ -109,7 +111,7 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         is_deleted = gap.missing_input and gap.file in pair.changed_files
         is_error = gap.is_error and not _may_come_from_ci(gap, pair)
         if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
-            is_certain = is_certain_error(gap, pair)
+            is_certain = is_certain_error(gap, pair, assumes_sources=change.assumes_sources)
             yield Doubt(Reason.NEW_ERROR, gap.message, title, is_certain=is_certain)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, pair)
