@@ -21,7 +21,7 @@ from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFU
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_map, get_maps
 
-_AUTOSCALERS = (("autoscaling", "HorizontalPodAutoscaler"), ("keda.sh", "ScaledObject"))
+AUTOSCALERS = (("autoscaling", "HorizontalPodAutoscaler"), ("keda.sh", "ScaledObject"))
 BUDGET = ("policy", "PodDisruptionBudget")
 _REPLICAS = ("spec", "replicas")
 _PERCENTAGES = {f"{number}%": number for number in range(101)}
@@ -113,7 +113,7 @@ def _measure_use(item: ClusterObject, name: str) -> Decimal:
 
 def _map_autoscalers(snapshot: ClusterState) -> dict[ClusterObject, list[ClusterObject]]:
     scalers = defaultdict(list)
-    for scaler in snapshot.list_kind(*_AUTOSCALERS):
+    for scaler in snapshot.list_kind(*AUTOSCALERS):
         for link in list_links(scaler):
             if target := snapshot.find(link.target):
                 scalers[target].append(scaler)
@@ -142,7 +142,7 @@ def _list_utilizations(scaler: ClusterObject) -> list[str]:
     """Return the resources whose use the autoscaler measures relative to their requests."""
     metrics = get_maps(scaler.value, "spec", "metrics")
     if not metrics:
-        return ["cpu"] if scaler.identity.group_kind == _AUTOSCALERS[0] else []
+        return ["cpu"] if scaler.identity.group_kind == AUTOSCALERS[0] else []
     resources = (get_map(metric, "resource") for metric in metrics)
     return [
         str(resource.get("name"))
@@ -175,7 +175,7 @@ def _list_blocked_evictions(
 def _count_pods(item: ClusterObject, scalers: list[ClusterObject]) -> int:
     """Return the fewest pods that the workload has, or 0 if that is unknown."""
     if scalers:
-        is_keda = scalers[0].identity.group_kind != _AUTOSCALERS[0]
+        is_keda = scalers[0].identity.group_kind != AUTOSCALERS[0]
         count = get_map(scalers[0].value, "spec").get("minReplicas", 0 if is_keda else 1)
     else:
         default = 0 if item.identity.kind == "DaemonSet" else 1

@@ -2,10 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from foretell.kubernetes.findings import (
     containers,
     gateways,
+    lookups,
     network,
     new_references,
     order,
@@ -23,6 +25,7 @@ from foretell.kubernetes.findings import (
     values,
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.lookups import Lookup
 from foretell.kubernetes.findings.validation.trial import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
 from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
@@ -30,6 +33,13 @@ from foretell.secrets.masking import mask_credentials
 
 CheckFunction = Callable[[Transition], Iterable[RawFinding]]
 _ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
+
+
+class CheckEntry(NamedTuple):
+    """A check, and the lookups that find the unchanged objects which it reads."""
+
+    find: CheckFunction
+    lookups: Sequence[Lookup]
 
 
 def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunction:
@@ -49,85 +59,85 @@ def _needs_all_neighbors(find: CheckFunction) -> CheckFunction:
     return lambda cluster: () if cluster.input.lacks_neighbors else find(cluster)
 
 
-API_SERVER_CHECKS: Sequence[CheckFunction] = (
-    refusals.check_immutable_fields,
-    refusals.check_removed_apis,
-    refusals.check_crd_versions,
-    refusals.check_data_size,
+API_SERVER_CHECKS: Sequence[CheckEntry] = (
+    CheckEntry(refusals.check_immutable_fields, lookups.NOTHING),
+    CheckEntry(refusals.check_removed_apis, lookups.NOTHING),
+    CheckEntry(refusals.check_crd_versions, lookups.CUSTOM_RESOURCES),
+    CheckEntry(refusals.check_data_size, lookups.NOTHING),
 )
 """Checks for what an API server would refuse too."""
-CHECKS: Sequence[CheckFunction] = (
+CHECKS: Sequence[CheckEntry] = (
     *API_SERVER_CHECKS,
-    refusals.check_misspelled_kinds,
-    refusals.check_default_classes,
-    refusals.check_annotation_size,
-    refusals.check_release_size,
-    references.check_deleted_scopes,
-    references.check_removed_objects,
-    _needs_all_neighbors(references.check_changed_references),
-    _needs_all_neighbors(new_references.check_new_references),
-    new_references.check_middlewares,
-    _needs_all_neighbors(references.check_new_namespaces),
-    references.check_missing_parts,
-    _only_new(new_references.find_missing_secret_keys),
-    references.check_dependency_cycles,
-    order.check_early_workloads,
-    _needs_all_neighbors(order.check_early_custom_resources),
-    _needs_all_neighbors(permissions.check_lost_permissions),
-    _needs_all_neighbors(permissions.check_renamed_subjects),
-    _needs_all_neighbors(permissions.check_lost_verbs),
-    privileges.check_new_privileges,
-    _only_new(gateways.find_unadmitted_routes),
-    _needs_all_neighbors(_only_new(gateways.find_missing_grants)),
-    _only_new(projects.find_unpermitted_applications),
-    projects.check_project_objects,
-    selectors.check_service_selectors,
-    _needs_all_neighbors(selectors.check_new_services),
-    selectors.check_target_ports,
-    _needs_all_neighbors(selectors.check_new_target_ports),
-    selectors.check_protocols,
-    selectors.check_other_selectors,
-    selectors.check_selected_versions,
-    selectors.check_added_backends,
-    selectors.check_monitored_ports,
-    _only_new(containers.find_probes_without_port),
-    containers.check_probed_numbers,
-    containers.check_lost_variables,
-    _only_new(containers.find_forbidden_root),
-    containers.check_image_names,
-    _only_new(containers.find_shared_ports),
-    containers.check_trailing_newlines,
-    scaling.check_dropped_replicas,
-    _only_new(scaling.find_contested_replicas),
-    _needs_all_neighbors(scaling.check_autoscaler_requests),
-    _needs_all_neighbors(scaling.check_lost_autoscalers),
-    _only_new(scaling.find_exceeded_quotas),
-    _needs_all_neighbors(scaling.check_budgets),
-    _needs_all_neighbors(_only_new(network.find_blocked_dns)),
-    _needs_all_neighbors(network.check_isolated_pods),
-    _needs_all_neighbors(network.check_lost_policies),
-    _needs_all_neighbors(network.check_allowed_ports),
-    network.check_lost_addresses,
-    network.check_exposed_services,
-    network.check_host_names,
-    _only_new(network.find_duplicate_routes),
-    _only_new(rollouts.find_wrong_units),
-    _only_new(rollouts.find_shared_claims),
-    rollouts.check_blocked_rollouts,
-    rollouts.check_stopped_workloads,
-    rollouts.check_renamed_stateful_sets,
-    rollouts.check_lost_claims,
-    queries.check_queries,
-    texts.check_embedded_files,
-    releases.check_recreated_data,
-    releases.check_several_owners,
-    releases.check_helm_ownership,
-    values.check_new_charts,
-    values.check_unread_values,
-    values.check_repeated_keys,
-    values.check_large_numbers,
-    rollouts.check_restarts,
-    rollouts.check_stale_config,
+    CheckEntry(refusals.check_misspelled_kinds, lookups.NOTHING),
+    CheckEntry(refusals.check_default_classes, lookups.DEFAULT_CLASSES),
+    CheckEntry(refusals.check_annotation_size, lookups.NOTHING),
+    CheckEntry(refusals.check_release_size, lookups.NOTHING),
+    CheckEntry(references.check_deleted_scopes, lookups.NOTHING),
+    CheckEntry(references.check_removed_objects, lookups.REFERENCES),
+    CheckEntry(_needs_all_neighbors(references.check_changed_references), lookups.REFERENCES),
+    CheckEntry(_needs_all_neighbors(new_references.check_new_references), lookups.REFERENCES),
+    CheckEntry(new_references.check_middlewares, lookups.REFERENCES),
+    CheckEntry(_needs_all_neighbors(references.check_new_namespaces), lookups.NOTHING),
+    CheckEntry(references.check_missing_parts, lookups.REFERENCES),
+    CheckEntry(_only_new(new_references.find_missing_secret_keys), lookups.REFERENCES),
+    CheckEntry(references.check_dependency_cycles, lookups.REFERENCES),
+    CheckEntry(order.check_early_workloads, lookups.REFERENCES),
+    CheckEntry(_needs_all_neighbors(order.check_early_custom_resources), lookups.NOTHING),
+    CheckEntry(_needs_all_neighbors(permissions.check_lost_permissions), lookups.PERMISSIONS),
+    CheckEntry(_needs_all_neighbors(permissions.check_renamed_subjects), lookups.PERMISSIONS),
+    CheckEntry(_needs_all_neighbors(permissions.check_lost_verbs), lookups.PERMISSIONS),
+    CheckEntry(privileges.check_new_privileges, lookups.PERMISSIONS),
+    CheckEntry(_only_new(gateways.find_unadmitted_routes), lookups.ROUTES),
+    CheckEntry(_needs_all_neighbors(_only_new(gateways.find_missing_grants)), lookups.ROUTES),
+    CheckEntry(_only_new(projects.find_unpermitted_applications), lookups.PROJECTS),
+    CheckEntry(projects.check_project_objects, lookups.NOTHING),
+    CheckEntry(selectors.check_service_selectors, lookups.SELECTORS),
+    CheckEntry(_needs_all_neighbors(selectors.check_new_services), lookups.NOTHING),
+    CheckEntry(selectors.check_target_ports, lookups.SELECTORS),
+    CheckEntry(_needs_all_neighbors(selectors.check_new_target_ports), lookups.NOTHING),
+    CheckEntry(selectors.check_protocols, lookups.SELECTORS),
+    CheckEntry(selectors.check_other_selectors, lookups.SELECTORS),
+    CheckEntry(selectors.check_selected_versions, lookups.SELECTORS),
+    CheckEntry(selectors.check_added_backends, lookups.SELECTORS),
+    CheckEntry(selectors.check_monitored_ports, lookups.SELECTORS),
+    CheckEntry(_only_new(containers.find_probes_without_port), lookups.NOTHING),
+    CheckEntry(containers.check_probed_numbers, lookups.NOTHING),
+    CheckEntry(containers.check_lost_variables, lookups.VARIABLES),
+    CheckEntry(_only_new(containers.find_forbidden_root), lookups.NOTHING),
+    CheckEntry(containers.check_image_names, lookups.NOTHING),
+    CheckEntry(_only_new(containers.find_shared_ports), lookups.NOTHING),
+    CheckEntry(containers.check_trailing_newlines, lookups.REFERENCES),
+    CheckEntry(scaling.check_dropped_replicas, lookups.SCALING),
+    CheckEntry(_only_new(scaling.find_contested_replicas), lookups.SCALING),
+    CheckEntry(_needs_all_neighbors(scaling.check_autoscaler_requests), lookups.SCALING),
+    CheckEntry(_needs_all_neighbors(scaling.check_lost_autoscalers), lookups.SCALING),
+    CheckEntry(_only_new(scaling.find_exceeded_quotas), lookups.SCALING),
+    CheckEntry(_needs_all_neighbors(scaling.check_budgets), lookups.SCALING),
+    CheckEntry(_needs_all_neighbors(_only_new(network.find_blocked_dns)), lookups.SELECTORS),
+    CheckEntry(_needs_all_neighbors(network.check_isolated_pods), lookups.SELECTORS),
+    CheckEntry(_needs_all_neighbors(network.check_lost_policies), lookups.SELECTORS),
+    CheckEntry(_needs_all_neighbors(network.check_allowed_ports), lookups.SELECTORS),
+    CheckEntry(network.check_lost_addresses, lookups.NOTHING),
+    CheckEntry(network.check_exposed_services, lookups.NOTHING),
+    CheckEntry(network.check_host_names, lookups.NOTHING),
+    CheckEntry(_only_new(network.find_duplicate_routes), lookups.REFERENCES),
+    CheckEntry(_only_new(rollouts.find_wrong_units), lookups.NOTHING),
+    CheckEntry(_only_new(rollouts.find_shared_claims), lookups.CLAIMS),
+    CheckEntry(rollouts.check_blocked_rollouts, lookups.CLAIMS),
+    CheckEntry(rollouts.check_stopped_workloads, lookups.NOTHING),
+    CheckEntry(rollouts.check_renamed_stateful_sets, lookups.NOTHING),
+    CheckEntry(rollouts.check_lost_claims, lookups.NOTHING),
+    CheckEntry(queries.check_queries, lookups.NOTHING),
+    CheckEntry(texts.check_embedded_files, lookups.NOTHING),
+    CheckEntry(releases.check_recreated_data, lookups.NOTHING),
+    CheckEntry(releases.check_several_owners, lookups.NOTHING),
+    CheckEntry(releases.check_helm_ownership, lookups.NOTHING),
+    CheckEntry(values.check_new_charts, lookups.NOTHING),
+    CheckEntry(values.check_unread_values, lookups.NOTHING),
+    CheckEntry(values.check_repeated_keys, lookups.NOTHING),
+    CheckEntry(values.check_large_numbers, lookups.NOTHING),
+    CheckEntry(rollouts.check_restarts, lookups.NOTHING),
+    CheckEntry(rollouts.check_stale_config, lookups.REFERENCES),
 )
 
 
@@ -136,7 +146,7 @@ def run_checks(
 ) -> dict[str, tuple[Finding, ...]]:
     """Return the masked findings by the name of their row, with those of the API server."""
     transition = Transition(cluster)
-    findings = [finding for check in CHECKS for finding in check(transition)]
+    findings = [finding for check in CHECKS for finding in check.find(transition)]
     if validation:
         findings = [*list_verdicts(transition, validation, findings), *findings]
     return _publish(findings, transition)

@@ -12,7 +12,7 @@ from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.findings.topics import Topic
+from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Vocabulary, read_input

@@ -16,7 +16,8 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
-from foretell.kubernetes.findings.topics import Topic, list_groups_without_crd, list_topics
+from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.topics import list_groups_without_crd, list_topics
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade

@@ -9,6 +9,10 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding
+from tests.unit.kubernetes.findings.lookups import list_unreliable_checks
+
+_NEEDS_ALL = "don't have the namespace"
+"""No topic leads from a misspelled namespace to the right one. ADR 46 lists this limit."""
 
 
 def make(type_: str, name: str, metadata: Any = None, **fields: Any) -> KubeObject:
@@ -33,7 +37,11 @@ def compare_row(
 def find(
     before: Sequence[KubeObject], after: Sequence[KubeObject], **fields: Any
 ) -> tuple[Finding, ...]:
-    return run_checks(ClusterInput([compare_row(before, after)], **fields)).get("", ())
+    """Return the findings. Every example also tests the lookups of the checks."""
+    cluster = ClusterInput([compare_row(before, after)], **fields)
+    missed = [text for text in list_unreliable_checks(cluster) if _NEEDS_ALL not in text]
+    assert not missed, f"lookups are missing for {missed}"
+    return run_checks(cluster).get("", ())
 
 
 def workload(

@@ -5,8 +5,9 @@ import pytest
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.findings.topics import list_topics
 from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize, workload
 from tests.unit.kubernetes.findings.test_references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 

@@ -7,7 +7,8 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.references import is_typo
-from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.topics import list_topics
 from tests.canary import assert_absent
 from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
 from tests.unit.kubernetes.findings.test_references import RBAC, binding, ingress, mounter, reader

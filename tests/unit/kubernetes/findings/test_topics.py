@@ -1,5 +1,6 @@
 """Which changes need the other sources of their namespace, and which sources those are."""
 
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -7,13 +8,19 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.findings import lookups
+from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
+from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.table import CheckEntry
+from foretell.kubernetes.findings.topics import list_topics
 from foretell.kubernetes.gitops.skipped import has_any_topic
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.model.finding import Check, Severity
 from foretell.system.reads import Changes
 from foretell.system.sandbox import CopyingIsolation
 from foretell.text.nested import FieldPath, replace_at
-from tests.unit.kubernetes.findings.objects import make, service, workload
+from tests.unit.kubernetes.findings.lookups import list_unreliable_checks
+from tests.unit.kubernetes.findings.objects import compare_row, make, service, workload
 
 POD = ("spec", "template")
 CONTAINER = (*POD, "spec", "containers", 0)
@@ -116,3 +123,26 @@ async def test_a_neighbor_deploys_into_the_namespace(
     sources = {"a": Inputs(frozenset({"a.yaml"}), settings=encode(settings))}
     selected = await finder.select(tmp_path, sources, partial(has_any_topic, [NAMESPACE]))
     assert bool(selected) == is_neighbor
+
+
+def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
+    """An example of a new check, which relates a custom resource to a workload."""
+    for queue in cluster.after.list_kind(("example.test", "Queue")):
+        if queue.value["spec"]["size"] > 1 and cluster.after.list_kind(("apps", "Deployment")):
+            yield queue.report(Severity.NOTE, Check.REPLICAS, (), "too large")
+
+
+@pytest.mark.parametrize(
+    ("declared", "missed"),
+    [
+        (lookups.NOTHING, ["too large"]),
+        (lookups.ANY_UPDATE, []),
+        ([lookups.on_update_of(("example.test", "Queue"))], []),
+    ],
+)
+def test_a_new_check_gets_the_objects_that_it_declares(
+    declared: Sequence[lookups.Lookup], missed: list[str]
+) -> None:
+    cluster = ClusterInput([compare_row([API, QUEUE], [API, QUEUE | {"spec": {"size": 2}}])])
+
+    assert list_unreliable_checks(cluster, [CheckEntry(check_queue_size, declared)]) == missed

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.topics import Topic, list_topics
+from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.topics import list_topics
 from foretell.text.nested import FieldPath, replace_at
 from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
 

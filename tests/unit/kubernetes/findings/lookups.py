@@ -1,0 +1,66 @@
+"""Verify that each check finds the same with its own lookups as with all objects.
+
+Each unchanged object stands for an application of its own, which a plan renders only if a topic of
+the change matches it.
+"""
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
+from foretell.kubernetes.findings.table import CHECKS, CheckEntry
+from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.gitops.skipped import has_any_topic
+from foretell.kubernetes.inputs import Inputs, Vocabulary, _Checkout
+
+_NO_FILES = _Checkout(Path("/nonexistent"))
+
+
+def list_unreliable_checks(
+    cluster: ClusterInput, checks: Sequence[CheckEntry] = CHECKS
+) -> list[str]:
+    """Return the messages that a check reports in only one of the two modes."""
+    (row,) = cluster.rows
+    current, proposed = row.unmasked.current, row.unmasked.proposed
+    unchanged = [*cluster.neighbors, *(item for item in proposed if item in current)]
+    before = [item for item in current if item not in unchanged]
+    after = [item for item in proposed if item not in unchanged]
+    changed_row = replace(row, unmasked=replace(row.unmasked, current=before, proposed=after))
+
+    def run(check: CheckEntry, neighbors: Sequence[KubeObject]) -> set[RawFinding]:
+        return set(
+            check.find(Transition(replace(cluster, rows=[changed_row], neighbors=neighbors)))
+        )
+
+    messages = []
+    for check in checks if unchanged else ():
+        with_all = run(check, unchanged)
+        if with_all == run(check, []):
+            continue
+        with_lookups = run(check, _look_up(check, before, after, unchanged))
+        messages += (finding.message for finding in with_all ^ with_lookups)
+    return messages
+
+
+def _look_up(
+    check: CheckEntry,
+    before: Sequence[KubeObject],
+    after: Sequence[KubeObject],
+    unchanged: Sequence[KubeObject],
+) -> list[KubeObject]:
+    """Return the objects that the check's topics lead to. Each may lead to more, as in a walk."""
+    # The walk finds these for any changed Application.
+    found = [item for item in unchanged if item["kind"] == "AppProject"]
+    while True:
+        topics = list_topics([*before, *found], [*after, *found], validates=False, checks=[check])
+        more = []
+        for item in unchanged:
+            words = Vocabulary(Inputs(settings=json.dumps(item)), _NO_FILES)
+            if item not in found and has_any_topic(topics, words):
+                more.append(item)
+        if not more:
+            return found
+        found += more
