@@ -73,7 +73,7 @@ class Check(StrEnum):
     NOT_PERMITTED = "not-permitted"
     """A Gateway doesn't admit a route's namespace or kind: extend the listener. Or a
     reference to another namespace has no ReferenceGrant: add one there. Or an AppProject doesn't
-    permit a namespace or a kind of its Application: extend the project."""
+    permit a repository, a namespace or a kind of its Application: extend the project."""
     DEPENDENCY_CYCLE = "dependency-cycle"
     """Flux objects wait for each other, so none is deployed. Remove one entry of `dependsOn`."""
     WRONG_ORDER = "wrong-order"

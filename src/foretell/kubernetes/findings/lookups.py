@@ -27,7 +27,7 @@ from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KI
 from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.permissions import find_account, list_grants
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers, list_settings
-from foretell.kubernetes.findings.projects import PROJECT
+from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import Topic, find_definition, list_surroundings
@@ -218,6 +218,12 @@ def _look_up_role_holders(update: Update) -> Iterable[Topic]:
     return update.surroundings if loses_grants else ()
 
 
+def _look_up_scoped_repositories(update: Update) -> Iterator[Topic]:
+    """A repository's Secret can add its URL to a project."""
+    if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
+        yield Topic(("argocd.argoproj.io/secret-type", "repository", "project"))
+
+
 def _look_up_custom_resources(update: Update) -> Iterable[Topic]:
     if update.kind != CRD or not update.edited_fields:
         return ()
@@ -281,7 +287,7 @@ SCALING = (
     on_update_of(*AUTOSCALERS, BUDGET, *POD_GUARDS),
 )
 ROUTES = (_look_up_links, on_update_of(NAMESPACE, (_GATEWAY_GROUP, "ReferenceGrant")))
-PROJECTS = (on_update_of(PROJECT),)
+PROJECTS = (on_update_of(PROJECT), _look_up_scoped_repositories)
 """The walk itself finds the project of a changed Application, which can be in another cluster."""
 ADMISSION = (
     *CUSTOM_RESOURCES,

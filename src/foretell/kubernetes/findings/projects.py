@@ -6,6 +6,7 @@ Source: Argo CD's docs, "Projects".
 from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
+from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
@@ -16,11 +17,20 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.model.finding import Check, Severity
-from foretell.text.nested import get_field, get_map, get_maps
+from foretell.text.nested import (
+    FieldPath,
+    find_by_pointer,
+    find_strings,
+    get_at,
+    get_field,
+    get_map,
+    get_maps,
+)
 from foretell.text.patterns import matches_glob
 
 APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
 _PERMISSION_FIELDS = ("destinations", "sourceRepos")
+_SECRET_TYPE_LABEL = "argocd.argoproj.io/secret-type"
 
 
 def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
@@ -33,6 +43,64 @@ def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
             message = f"{project} doesn't permit the namespace `{namespace}` of {item}"
             path = ("spec", "destination")
             yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+
+
+def find_unpermitted_sources(state: ClusterState) -> Iterator[RawFinding]:
+    """Find Applications whose project doesn't permit the repository of one of their sources."""
+    for item in state.list_kind(APPLICATION):
+        project = _find_project(state, item)
+        # Without the list, the project most likely inherits one from a global project.
+        if project is None or "sourceRepos" not in get_map(project.value, "spec"):
+            continue
+
+        patterns = list(find_strings(get_field(project.value, "spec", "sourceRepos")))
+        patterns += _list_scoped_repositories(state, project)
+        for path in _list_url_paths(item):
+            url = get_at(item.value, path)
+            if isinstance(url, str) and not _permits_repository(url, patterns):
+                message = f"{project} doesn't permit the repository `{url}` of {item}"
+                yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+
+
+def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
+    """Argo CD ignores `source` if there are `sources`."""
+    paths = list(find_by_pointer(application.value, "/spec/sources/*/repoURL"))
+    return paths or [("spec", "source", "repoURL")]
+
+
+def _list_scoped_repositories(state: ClusterState, project: ClusterObject) -> Iterator[str]:
+    """Yield the URLs that a project gets from repository Secrets which name it."""
+    for secret in state.list_kind(("", "Secret")):
+        if secret.selectable_labels.get(_SECRET_TYPE_LABEL) != "repository":
+            continue
+        data = get_map(secret.value, "data")
+        name, url = (decode_secret_value(str(data.get(key, ""))) for key in ("project", "url"))
+        if name == project.identity.name.encode() and isinstance(url, bytes):
+            yield url.decode(errors="replace")
+
+
+def _permits_repository(url: str, patterns: Sequence[str]) -> bool:
+    """Source: `IsSourcePermitted` in Argo CD's pkg/apis/application/v1alpha1."""
+    if is_unresolved(url) or any("{" in pattern for pattern in patterns):
+        return True
+    if denied := [pattern[1:] for pattern in patterns if pattern.startswith("!")]:
+        return not any(_matches_url(url, pattern) for pattern in denied)
+    return any(_matches_url(url, pattern) for pattern in patterns)
+
+
+def _matches_url(url: str, pattern: str) -> bool:
+    """Except as the whole pattern, `*` stops at a slash, and `**` doesn't."""
+    url, pattern = _normalize_url(url), _normalize_url(pattern)
+    may_span_names = pattern == "*" or "**" in pattern
+    has_same_depth = url.count("/") == pattern.count("/")
+    return (may_span_names or has_same_depth) and matches_glob(url, pattern)
+
+
+def _normalize_url(url: str) -> str:
+    url = url.strip().lower().removesuffix("/").removesuffix(".git")
+    if "://" not in url and "@" in url:
+        return url.replace(":", "/", 1)  # git@host:path
+    return url.removeprefix("ssh://")
 
 
 def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:

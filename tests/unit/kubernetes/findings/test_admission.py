@@ -85,3 +85,45 @@ def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) ->
     row = compare_row([], [added], releases=[release])
     cluster = ClusterInput([row], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected
+
+
+SHOP_URL = "https://git.test/acme/shop.git"
+
+
+@pytest.mark.parametrize(
+    ("url", "permitted", "expected"),
+    [
+        ("https://charts.test", [], BREAKS),
+        ("https://charts.test", ["*"], []),
+        ("https://git.test/acme/Till", ["https://git.test/acme/till.git"], []),
+        ("https://git.test/acme/till", ["https://git.test/acme/*"], []),
+        ("https://git.test/acme/till", ["https://git.test/*"], BREAKS),
+        ("https://git.test/acme/till", ["https://git.test/**"], []),
+        ("git@git.test:acme/till.git", ["ssh://git@git.test/acme/till"], []),
+        ("https://git.test/acme/till", ["*", "!https://git.test/acme/t*"], BREAKS),
+    ],
+)
+def test_new_source(url: str, permitted: list[str], expected: list[str]) -> None:
+    team = project("app", sourceRepos=[SHOP_URL, *permitted])
+    before = application(source={"repoURL": SHOP_URL})
+    after = application(sources=[{"repoURL": SHOP_URL}, {"repoURL": url}])
+
+    assert summarize(find([team, before], [team, after])) == expected
+
+
+def test_a_secret_can_add_a_repository_to_a_project() -> None:
+    labels = {"labels": {"argocd.argoproj.io/secret-type": "repository"}}
+    secret = make("v1/Secret", "a", labels, stringData={"project": "team", "url": SHOP_URL})
+    known = [project("app", sourceRepos=["https://old.test"]), secret]
+    before, after = (application(source={"repoURL": url}) for url in ("https://old.test", SHOP_URL))
+
+    assert not find([*known, before], [*known, after])
+
+
+def test_a_forbidden_source_does_not_show_its_password() -> None:
+    team = project("app", sourceRepos=[SHOP_URL])
+    added = application(source={"repoURL": "https://kim:canary-Zq81@git.test/a"})
+
+    (finding,) = find([team], [team, added])
+
+    assert "canary-Zq81" not in finding.message
