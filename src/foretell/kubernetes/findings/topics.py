@@ -6,7 +6,7 @@ A new or deleted object has its surroundings as topics. For an updated object, e
 
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
+from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, NAMESPACE, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_neighbors
 from foretell.kubernetes.findings.lookups import (
     ADMISSION,
@@ -17,7 +17,7 @@ from foretell.kubernetes.findings.lookups import (
 from foretell.kubernetes.findings.operators import needs_crd
 from foretell.kubernetes.findings.surroundings import Topic, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
-from foretell.kubernetes.findings.validation.harmless import is_harmless
+from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
 from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, POLICIES, POLICY
 
 _POLICY_TOPIC = Topic((POLICY[1],))
@@ -94,6 +94,8 @@ def _list_admission_topics(
     """Yield the topics of what decides whether an API server admits the object."""
     if is_harmless(old, item, known):
         yield _POLICY_TOPIC
+        if item.pod:
+            yield Topic((item.address.namespace, POD_SECURITY_LABEL), kind=NAMESPACE[1])
         return
 
     (group, kind), namespace = item.identity.group_kind, item.address.namespace

@@ -5,10 +5,11 @@ A plan with only such updates doesn't start one. Keep it short: a wrong entry hi
 
 import re
 
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
 from foretell.kubernetes.findings.validation.trial import POLICIES
 from foretell.text.nested import FieldPath, find_differences, get_at
 
+POD_SECURITY_LABEL = "pod-security.kubernetes.io/enforce"
 _WITH_MUTABLE_TEMPLATE = (
     ("apps", "Deployment"),
     ("apps", "StatefulSet"),
@@ -24,6 +25,9 @@ def is_harmless(old: ClusterObject | None, new: ClusterObject | None, known: Clu
     """Return whether only the images of a workload change, or words in a HelmRelease's values."""
     if old is None or new is None or known.list_kind(*POLICIES):
         return False
+    if new.pod and enforces_pod_security(known, new.identity.namespace):
+        return False  # the running pods may be older than the restriction
+
     paths = list(find_differences(old.value, new.value))
     for path in paths:
         values = get_at(old.value, path), get_at(new.value, path)
@@ -31,6 +35,13 @@ def is_harmless(old: ClusterObject | None, new: ClusterObject | None, known: Clu
         if not (are_words and _takes_any_word(new, path)):
             return False
     return bool(paths)
+
+
+def enforces_pod_security(known: ClusterState, namespace: str) -> bool:
+    """Return whether the manifests give a namespace a Pod Security level that can reject pods."""
+    definition = known.find(Address("Namespace", "", namespace))
+    level = definition.selectable_labels.get(POD_SECURITY_LABEL) if definition else None
+    return level not in (None, "privileged")
 
 
 def _takes_any_word(item: ClusterObject, path: FieldPath) -> bool:

@@ -1,6 +1,7 @@
 """Turn the API server's answers into findings, and say what it couldn't check.
 
-A refusal counts only if the change introduces it. It's a note if the real cluster may differ.
+A refusal counts only if the change introduces it. It's a note if the real cluster may differ, or if
+the change replaces pods that already have the problem.
 """
 
 import json
@@ -60,6 +61,7 @@ _FREE_TEXT = {"command", "args", "value", "image", "annotations", "data", "descr
 _POLICY_ERRORS = ("failed to configure", "no params found", "not yet synced")
 _INDEX = re.compile(r"\[[^\[\]]*+\]")
 _ARGO_OPTIONS = "argocd.argoproj.io/sync-options"
+_ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,8 +181,12 @@ class _Judge:
                 gap = "some values are unresolved"
             elif any(text in problem.reason for text in _POLICY_ERRORS):
                 gap = "the parameters of an admission policy aren't in the manifests"
-            elif not self._is_old(refusal, candidate) and not self._is_chance(refusal):
-                findings.append(self._report(refusal, candidate))
+            elif self._is_old(refusal, candidate):
+                if problem.is_in_pod and _replaces_pods(candidate):
+                    findings.append(self._report(refusal, candidate, _ALREADY_REFUSED))
+            elif not self._is_chance(refusal):
+                doubt = self._find_doubt(refusal, candidate)
+                findings.append(self._report(refusal, candidate, doubt))
         return findings, gap
 
     def _judge_missing_api(
@@ -231,7 +237,8 @@ class _Judge:
         )
         return not any(list_allocations(item) & list_allocations(refusal.item) for item in others)
 
-    def _report(self, refusal: _Refusal, candidate: Candidate) -> RawFinding:
+    def _report(self, refusal: _Refusal, candidate: Candidate, doubt: str) -> RawFinding:
+        """Return the finding for a refusal. A `doubt` says why it is only a note."""
         item, problem = refusal.item, refusal.problem
         value = problem.value if not refusal.field.startswith("spec.clusterIP") else ""
         text = ": ".join(filter(None, (f"{problem.reason} {value}".strip(), problem.detail)))
@@ -240,7 +247,7 @@ class _Judge:
         field = f"`{refusal.field}`: " if refusal.field else ""
         method = ", server-side apply" if problem.is_strict else ""
         message = f"{subject}: {field}{text}"
-        if doubt := self._find_doubt(refusal, candidate):
+        if doubt:
             message += f". {doubt}"
         check = Check.REFUSED_PODS if problem.is_in_pod else Check.REFUSED
         severity = Severity.NOTE if doubt else Severity.FAILS
@@ -299,6 +306,11 @@ class _Judge:
             )
             for part in find_maps(specs)
         )
+
+
+def _replaces_pods(candidate: Candidate) -> bool:
+    old, new = candidate.before, candidate.after
+    return old is not None and old.pod != new.pod and not new.is_idle
 
 
 def _needs_feature_gate(refusal: _Refusal) -> bool:

@@ -1,0 +1,73 @@
+"""Pods and the rules that admit them are found, although different applications deploy them."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.everyday.plans import Run, Shop
+from tests.real.gitops import manifest
+
+WEB_FILE = "web/web.yaml"
+WEB = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: "web:1.0.0"}]}
+"""
+
+
+@pytest.fixture(autouse=True)
+def api_server(real_program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_program("kube-apiserver")))
+    monkeypatch.setenv("FORETELL_ETCD", str(real_program("etcd")))
+
+
+def write(api_version: str, kind: str, metadata: dict[str, Any], **fields: Any) -> str:
+    return json.dumps({"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields})
+
+
+def make_namespace(level: str) -> dict[str, str]:
+    labels = {"pod-security.kubernetes.io/enforce": level}
+    return {"namespaces/shop.yaml": write("v1", "Namespace", {"name": "shop", "labels": labels})}
+
+
+async def plan(shop: Shop, files: dict[str, str], edits: dict[str, str]) -> Run:
+    """Plan a cluster that has an application for each directory, with and without `--all`."""
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    directories = sorted({path.partition("/")[0] for path in files})
+    deployers = (manifest("Kustomization", x, path=x, sourceRef=source) for x in directories)
+    shop.propose(files | {"clusters/prod/apps.yaml": "".join(deployers)}, edits)
+
+    result = await shop.plan_on_laptop()
+    assert result.findings == (await shop.plan_on_laptop("--all")).findings
+    return result
+
+
+def list_refusals(result: Run) -> list[str]:
+    return [item["severity"] for item in result.findings if item["check"] == "refused-pods"]
+
+
+async def test_an_image_update_that_cannot_roll_out_needs_review(shop: Shop) -> None:
+    files = make_namespace("restricted") | {WEB_FILE: WEB}
+
+    result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
+
+    assert (result.risk, list_refusals(result)) == ("review", ["note"])
+    assert "new pods may be rejected" in result.text
+
+
+async def test_an_image_update_without_restriction_needs_no_api_server(shop: Shop) -> None:
+    shop.monkeypatch.setenv("FORETELL_KUBE_APISERVER", "/nonexistent")
+    files = make_namespace("privileged") | {WEB_FILE: WEB}
+
+    result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
+
+    assert result.risk == "routine"
