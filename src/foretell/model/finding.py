@@ -31,8 +31,9 @@ class Check(StrEnum):
     REFUSED_PODS = "refused-pods"
     """The API server accepts the workload, but refuses its pods, for example because of Pod
     Security, a quota, a limit range or an admission policy. Running pods stay, and new ones don't
-    start. It's a `note` if the current pods have the same problem. This also covers replicas that
-    exceed a quota together, `runAsNonRoot` with user 0, and an invalid image name."""
+    start. It's a `note` if the current pods have the same problem, or if a mutating policy of
+    Kyverno or Gatekeeper may repair them. This also covers replicas that exceed a quota together,
+    `runAsNonRoot` with user 0, and an invalid image name."""
     IMMUTABLE_FIELD = "immutable-field"
     """The update changes a field that Kubernetes can't update. Give the object a new name, delete
     it first, or let the deployer recreate it, for example with Flux's `force`. Hooks are recreated

@@ -71,3 +71,47 @@ async def test_an_image_update_without_restriction_needs_no_api_server(shop: Sho
     result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
 
     assert result.risk == "routine"
+
+
+QUOTA = write(
+    "v1",
+    "ResourceQuota",
+    {"name": "all", "namespace": "shop"},
+    spec={"hard": {"requests.cpu": "4"}},
+)
+RESTRICTIONS = {
+    "securityContext": make_namespace("restricted"),
+    "resources": make_namespace("privileged") | {"quotas/shop.yaml": QUOTA},
+}
+
+
+def make_mutation(field: str, **resources: list[str]) -> dict[str, str]:
+    rule = {
+        "name": "defaults",
+        "match": {"any": [{"resources": {"kinds": ["Pod"], **resources}}]},
+        "mutate": {"patchStrategicMerge": {"spec": {"containers": [{"(name)": "*", field: {}}]}}},
+    }
+    policy = write("kyverno.io/v1", "ClusterPolicy", {"name": "defaults"}, spec={"rules": [rule]})
+    return {"policies/defaults.yaml": policy}
+
+
+@pytest.mark.parametrize(
+    ("demanded", "mutation", "severity"),
+    [
+        ("securityContext", make_mutation("securityContext"), "note"),
+        ("resources", make_mutation("resources", namespaces=["sh*"]), "note"),
+        ("securityContext", make_mutation("resources"), "fails"),
+        ("securityContext", make_mutation("securityContext", namespaces=["other"]), "fails"),
+    ],
+    ids=["Pod Security", "quota", "another field", "another namespace"],
+)
+async def test_a_mutating_policy_may_repair_a_new_workload(
+    shop: Shop, demanded: str, mutation: dict[str, str], severity: str
+) -> None:
+    config = manifest("ConfigMap", "web").replace("name: web", "name: web, namespace: shop")
+    files = RESTRICTIONS[demanded] | mutation | {"web/config.yaml": config}
+
+    result = await plan(shop, files, {WEB_FILE: WEB})
+
+    assert list_refusals(result) == [severity]
+    assert result.code == (3 if severity == "fails" else 0)

@@ -18,6 +18,7 @@ from foretell.kubernetes.findings.operators import needs_crd
 from foretell.kubernetes.findings.surroundings import Topic, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
+from foretell.kubernetes.findings.validation.mutations import list_mutation_topics
 from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, POLICIES, POLICY
 
 _POLICY_TOPIC = Topic((POLICY[1],))
@@ -100,6 +101,7 @@ def _list_admission_topics(
 
     (group, kind), namespace = item.identity.group_kind, item.address.namespace
     yield Topic() if (group, kind) in POLICIES else _POLICY_TOPIC
+    yield from list_mutation_topics(item, known)
     if namespace:
         yield find_namespace(namespace)
     if item.pod:

@@ -31,6 +31,7 @@ from foretell.kubernetes.findings.validation.errors import (
     list_problems,
     locate_field,
 )
+from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
 from foretell.kubernetes.findings.validation.selection import (
     Candidate,
     depends_on_user,
@@ -279,7 +280,9 @@ class _Judge:
             str(item.annotations.get("kustomize.toolkit.fluxcd.io/ssa")).lower() == "merge"
         )
         is_guessed = item.identity.group_kind in read_crd_scopes(self.cluster.input.catalog_crds)
+        mutator = find_mutating_policy(self.cluster.after, item, problem)
         doubts = {
+            f"{mutator} may add what is missing": mutator is not None,
             "The catalog's schema may describe another version": is_guessed,
             "Its deployer may accept that": problem.is_strict and not _is_strict(refusal),
             f"The current {peer} has this problem too": peer not in (None, candidate.before),
