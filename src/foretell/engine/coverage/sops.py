@@ -8,7 +8,7 @@ Source: the SOPS documentation, "Encryption Protocol".
 
 import re
 
-_METADATA = re.compile(r"""(?m)^\s*+["']?sops(?:["']?\s*+:|_)|^\[sops\]""")
+_METADATA = re.compile(r"""(?m)^[ \t]*+["']?sops(?:["']? *+:|_)|^\[sops\]""")
 _RECIPIENT = re.compile(
     r"""(?:\b|_)(?:recipient|fp|arn|resource_id|vault_url|vault_address|key_name|key_id)
         ["']?\s*+[:=]\s*+["']?([^"'\n]++)""",

@@ -52,7 +52,7 @@ CONFIG_KINDS = (("", "ConfigMap"), ("", "Secret"))
 
 
 @dataclass(frozen=True)
-class Update:
+class ObjectUpdate:
     """Both versions of an object, and all objects of the head that are known so far."""
 
     old: ClusterObject
@@ -79,7 +79,7 @@ class Update:
         return read(self.old) != read(self.new)
 
 
-Lookup = Callable[[Update], Iterable[Topic]]
+Lookup = Callable[[ObjectUpdate], Iterable[Topic]]
 
 
 def _is_version_field(path: FieldPath) -> bool:
@@ -152,7 +152,7 @@ def _size(workload: ClusterObject) -> object:
 # Lookups that need less than all surroundings
 
 
-def _look_up_links(update: Update) -> Iterable[Topic]:
+def _look_up_links(update: ObjectUpdate) -> Iterable[Topic]:
     """Workloads, deployers and CRDs change often, so only their references count."""
     if update.kind not in LINKING_KINDS:
         return ()
@@ -161,7 +161,7 @@ def _look_up_links(update: Update) -> Iterable[Topic]:
     return update.surroundings if update.edited_fields else ()
 
 
-def _look_up_config_users(update: Update) -> Iterator[Topic]:
+def _look_up_config_users(update: ObjectUpdate) -> Iterator[Topic]:
     """New values in a ConfigMap or a Secret matter only to the objects that read it."""
     if update.kind not in CONFIG_KINDS or not update.edited_fields:
         return
@@ -178,13 +178,13 @@ def _look_up_config_users(update: Update) -> Iterator[Topic]:
         yield Topic(namespace=address.namespace)  # a chart may compute the name that it reads
 
 
-def _look_up_claims(update: Update) -> Iterator[Topic]:
+def _look_up_claims(update: ObjectUpdate) -> Iterator[Topic]:
     for link in list_links(update.new) if update.kind in POD_PATHS else ():
         if link.target.kind == CLAIM[1] and not update.known.find(link.target):
             yield find_definition(link.target)
 
 
-def _look_up_pod_counters(update: Update) -> Iterator[Topic]:
+def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[Topic]:
     """Replicas and resources matter to autoscalers, disruption budgets and quotas."""
     if update.kind not in POD_PATHS or not update.changes(_size):
         return
@@ -201,7 +201,7 @@ def _look_up_pod_counters(update: Update) -> Iterator[Topic]:
             yield Topic(tuple(labels), namespace)
 
 
-def _look_up_version_selectors(update: Update) -> Iterator[Topic]:
+def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[Topic]:
     """A selector may name a version that changes, as that of a blue-green Service does."""
     for key in _VERSION_LABELS:
         versions = [side.selectable_labels.get(key) for side in (update.old, update.new)]
@@ -210,7 +210,7 @@ def _look_up_version_selectors(update: Update) -> Iterator[Topic]:
                 yield Topic(("selector", key, version), update.new.address.namespace)
 
 
-def _look_up_role_holders(update: Update) -> Iterable[Topic]:
+def _look_up_role_holders(update: ObjectUpdate) -> Iterable[Topic]:
     """A role that only gains permissions can't break a workload."""
     if update.kind not in ((_RBAC_GROUP, "Role"), (_RBAC_GROUP, "ClusterRole")):
         return ()
@@ -218,13 +218,13 @@ def _look_up_role_holders(update: Update) -> Iterable[Topic]:
     return update.surroundings if loses_grants else ()
 
 
-def _look_up_scoped_repositories(update: Update) -> Iterator[Topic]:
+def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[Topic]:
     """A repository's Secret can add its URL to a project."""
     if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
         yield Topic(("argocd.argoproj.io/secret-type", "repository", "project"))
 
 
-def _look_up_custom_resources(update: Update) -> Iterable[Topic]:
+def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[Topic]:
     if update.kind != CRD or not update.edited_fields:
         return ()
     return map(Topic, read_crd_scopes([update.old.value, update.new.value]))

@@ -11,7 +11,7 @@ from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, re
 from foretell.kubernetes.findings.lookups import (
     ADMISSION,
     CONFIG_KINDS,
-    Update,
+    ObjectUpdate,
     list_alternatives,
 )
 from foretell.kubernetes.findings.operators import needs_crd
@@ -55,7 +55,7 @@ def list_topics(
             topics.update(_list_admission_topics(item, old, after))
 
         if old and new:
-            update = Update(old, new, after)
+            update = ObjectUpdate(old, new, after)
             topics.update(topic for lookup in lookups for topic in lookup(update))
             continue
         topics.update(list_surroundings([item], after))
@@ -75,7 +75,7 @@ def list_groups_without_crd(
         is_unknown = needs_crd(identity.group_kind) and identity.group_kind not in defined
         if not is_unknown or is_harmless(old, new, after):
             continue
-        if old is None or Update(old, new, after).edited_fields:
+        if old is None or ObjectUpdate(old, new, after).edited_fields:
             groups.add(identity.group)
     return groups
 

@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator
 
 WHOLE_REPOSITORY = "."
-_PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?:\./)?+([\w.][\w./@+-]*+)([{$*%?]?)")
+_PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?>\./)?+([\w.][\w./@+-]*+)([{$*%?]?)")
 """Matches a word, and the start of a variable or a wildcard that continues it."""
 _READ_CALL = re.compile(r"""\b(?:readFile|readDir\w*+|isFile|isDir)\b *+("[^"]*+")?""")
 _EXEC_CALL = re.compile(r"\{\{[^{}]{0,200}?\b(?:exec|envExec) ")
@@ -25,7 +25,7 @@ _COMPUTED_START = re.compile(
           | ["']? \./? ["']? [ ]*+ (?:$|[\],}]) )          # the directory itself
     """
 )
-_BASES = re.compile(r"(?m)^bases:.*+(?:\n[^a-zA-Z\n].*+|\n(?=\n))*+")
+_BASES = re.compile(r"(?m)^bases:.*+(?>\n[^a-zA-Z\n].*+|\n(?=\n))*+")
 
 
 def list_named_paths(text: str, *, is_in_root: bool) -> Iterator[str]:

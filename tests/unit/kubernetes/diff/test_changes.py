@@ -92,8 +92,8 @@ def test_kept_object_is_not_counted_as_deleted(annotation: str, value: str) -> N
     assert [change.tags[:1] for change in result.changes] == [(), ("kept",)]
     assert result.changes[1].tags[1:] == (result.changes[1].reason,)
     assert (count_changes(result.changes).kept, count_changes(result.changes).delete) == (1, 1)
-    assert result.deletes_everything
-    assert not diff([annotated], []).deletes_everything
+    assert not result.deletes_everything
+    assert diff([config_map("c")], []).deletes_everything
 
 
 def test_custom_resource_that_comes_with_its_crd_is_not_validated() -> None:
