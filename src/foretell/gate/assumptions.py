@@ -47,6 +47,7 @@ from foretell.model.summary import PlanReport, summarize
 from foretell.reasons import Reason
 from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import fails_on_assumption, is_blocked
+from foretell.report.updates import OWNER_KINDS
 from foretell.text.globs import matches_any
 
 _MAX_SINGLE_FILES = 3
@@ -274,8 +275,7 @@ class Assumer:
 
     def _find_files_without_effect(self) -> Uses:
         """Return the changed files for which the report would show no change and no warning."""
-        targets = _list_targets(self.reports)
-        with_effect = {rollup.target.id for rollup in targets if rollup.has_changes is not False}
+        with_effect = _find_targets_with_effect(_list_targets(self.reports))
 
         uses: dict[str, list[SourceUse]] = {}
         for file in self.files:
@@ -382,6 +382,25 @@ def _find_declared_files(change: PlannedChange) -> dict[str, bool]:
     files = open_checkouts(change.changes.base, change.changes.head)
     settings = DiscoveryModel.model_validate(change.discovery)
     return find_declared_files(files, change.origin.url, settings, change.changes.files)
+
+
+def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
+    """Return the targets whose files may cause a change, in themselves or in an application.
+
+    An Application is shown with its own objects, and not with the chart that renders it.
+    """
+    changed = [rollup for rollup in targets if rollup.has_changes is not False]
+    ids = {rollup.target.id for rollup in changed}
+
+    clusters = {
+        rollup.target.parent_id
+        for rollup in changed
+        if any(change.kind in OWNER_KINDS for change in rollup.resources)
+    }
+    for rollup in targets:
+        if (rollup.target.parent_id or rollup.target.id) in clusters:
+            ids.add(rollup.target.id)
+    return ids
 
 
 def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:

@@ -5,7 +5,9 @@ import yaml
 
 from tests.ci_jobs import Edits
 from tests.everyday.plans import Run, Shop
+from tests.everyday.routes import URL
 from tests.everyday.server import plan_in_both
+from tests.real.gitops import manifest
 
 DEPLOYMENT = """\
 apiVersion: apps/v1
@@ -165,3 +167,20 @@ async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Sho
 
     assert (result.code, result.risk) == (0, "review")
     assert "no longer renders on its own" in result.comment
+
+
+async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: Shop) -> None:
+    source = {"repoURL": URL, "path": "chart", "helm": {"values": "tag: 'TAG'"}}
+    application = manifest("Application", "web", source=source, destination={"namespace": "a"})
+    files = CHART | {
+        "argo/Chart.yaml": "apiVersion: v2\nname: argo\nversion: 1.0.0",
+        "argo/values-prod.yaml": "",
+        "argo/ci/test.yaml": "a: b",
+        "argo/tag": "1",
+        "argo/templates/web.yaml": application.replace("TAG", "{{ .Files.Get `tag` }}"),
+    }
+
+    result = await plan(shop, files, {"argo/tag": "2"})
+
+    assert result.changes
+    assert "on its own" not in result.comment
