@@ -8,6 +8,7 @@ what an assumption does to a target's verdicts.
 An *owner* is the Flux or Argo CD object that deploys a folder or a chart.
 """
 
+import fnmatch
 import glob
 import os
 import posixpath
@@ -48,6 +49,7 @@ from foretell.reasons import Reason
 from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import fails_on_assumption, is_blocked
 from foretell.report.updates import OWNER_KINDS
+from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 
 _MAX_SINGLE_FILES = 3
@@ -155,12 +157,13 @@ class Assumer:
         return files
 
     def _lacks_values_file(self, use: SourceUse, rendered: Set[str]) -> bool:
-        """A deployer's path may be a template. Then one of the files that it matches is enough."""
-        for path in use.paths:
-            if not path.endswith((".yaml", ".yml")):
+        """Return whether the deployer names a values file that no target has rendered."""
+        for pattern in map(simplify, use.paths):
+            if not pattern.endswith((".yaml", ".yml")):
                 continue
-            existing = glob.glob(simplify(path), root_dir=self.change.changes.head)
-            if existing and rendered.isdisjoint(existing):
+            file = join_without_links(self.change.changes.head, pattern)
+            may_exist = "*" in pattern or file is None or file.exists()
+            if may_exist and not fnmatch.filter(rendered, pattern):
                 return True
         return False
 
