@@ -200,3 +200,15 @@ async def test_a_new_chart_gets_no_placeholder_for_a_typo(
 
     assert result.code == code
     assert ("templates/web.yaml:6" in result.comment) is bool(code)
+
+
+@pytest.mark.parametrize(
+    "condition", ['eq (include "stage" .) "prod"', 'ne "" (include "stage" . | trimPrefix "dev")']
+)
+async def test_a_condition_can_get_a_value_through_a_helper(shop: Shop, condition: str) -> None:
+    helper = {"chart/templates/_helpers.tpl": '{{ define "stage" }}{{ .Values.stage }}{{ end }}'}
+    lines = f"{{{{ if {condition} }}}}\n  size: small\n{{{{ end }}}}"
+
+    result = await plan_edit(shop, workflow("stage") | helper, lines, old="small")
+
+    assert result.risk == "unknown"

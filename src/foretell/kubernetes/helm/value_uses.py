@@ -24,8 +24,9 @@ _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 _PASSES_ON = re.compile(
     rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary)\b|\$\w++ *+:?="
 )
+_CONTROLS = re.compile(rb"(?<![.$\w])(?:if|with|range|ternary)\b|\$\w++ *+:?=")
 _DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
-_STRING = re.compile(rb'"([^"\n]{1,200}+)"')
+_STRING = re.compile(rb'"([^"\n]{0,200}+)"')
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
 _MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
 
@@ -60,7 +61,7 @@ class ChartTemplates:
         dependencies = []
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
             code = self._expand(name)
-            uses = _find_uses(code, name, paths)
+            uses = self._find_all_uses(code, name, paths)
             if not uses:
                 continue
 
@@ -85,8 +86,19 @@ class ChartTemplates:
 
     def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that can affect other lines of a template than those that read them."""
-        uses = _find_uses(self._expand(name), name, paths)
+        uses = self._find_all_uses(self._expand(name), name, paths)
         return {path for use in uses if use.passes_on for path in use.paths}
+
+    def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
+        """Return the direct uses, and the conditions that get a value as a helper's output."""
+        uses = _find_uses(code, name, paths)
+        for action in set(ACTION.findall(code)) if uses else ():
+            if not (b"include" in action and _CONTROLS.search(action)):
+                continue
+            indirect = _find_uses(self._add_included(action), name, paths)
+            if indirect:
+                uses.append(_Use(action, frozenset().union(*(use.paths for use in indirect))))
+        return uses
 
     def _expand(self, name: str) -> bytes:
         """Return a template without its comments, followed by all that it includes."""
