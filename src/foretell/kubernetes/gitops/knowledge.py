@@ -137,11 +137,12 @@ def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
     if not (root.before and root.after):
         return ()
 
-    paths = set[tuple[str, ...]]()
-    for render in root.renders:
-        values = (gap.missing_value for gap in render.gaps if gap.missing_value)
-        paths ^= {value.path for value in values if value.origin is ValueOrigin.CI}
-    return tuple(sorted(paths))
+    return tuple(sorted(_find_ci_values(root.before) ^ _find_ci_values(root.after)))
+
+
+def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
+    values = (gap.missing_value for gap in render.gaps if gap.missing_value)
+    return {value.path for value in values if value.origin is ValueOrigin.CI}
 
 
 def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:

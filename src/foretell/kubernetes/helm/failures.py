@@ -8,7 +8,7 @@ _POSITION = re.compile(
 )
 """Matches `web/templates/a.yaml:3`, whose first name is that of the chart."""
 _NIL_POINTER = re.compile(r"at <\$?\.Values\.(?P<path>[\w.]++)>:\s++nil pointer")
-_SYNTAX_ERROR = re.compile(r'parse error at \(|no template "[^"]++" associated')
+_SYNTAX_ERROR = "parse error at ("
 _SCHEMA_ERROR = "values don't meet the specifications of the schema"
 
 
@@ -37,7 +37,7 @@ def read_failure(message: str) -> TemplateFailure:
     if _SCHEMA_ERROR in message:
         words = re.findall(r"[\w-]++", message.partition(_SCHEMA_ERROR)[2])
         return TemplateFailure(is_refusal=True, schema_words=frozenset(words))
-    if _SYNTAX_ERROR.search(message):
+    if _SYNTAX_ERROR in message:
         return TemplateFailure(is_syntax_error=True)
 
     lines = [

@@ -13,7 +13,7 @@ import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -50,7 +50,7 @@ class HelmCommand:
 
     release: str
     chart: str
-    options: Mapping[str, Sequence[str]]
+    options: Mapping[str, Sequence[str]] = field(repr=False)
 
     def may_install(self, directory: str) -> bool:
         """Return whether the command's chart has the name of this directory, or may have it.
@@ -116,7 +116,12 @@ def _parse_command(text: str) -> HelmCommand | None:
         name, has_value, value = word.partition("=")
         name = _SHORT_OPTIONS.get(name, name)
         if name in _OPTIONS_WITH_VALUE:
-            options[name] += re.split(r"(?<!\\),", value if has_value else next(remaining, ""))
+            options[name] += _split_list(name, value if has_value else next(remaining, ""))
         elif not word.startswith("-"):
             positional.append(word)
     return HelmCommand(positional[0], positional[1], options) if positional[1:] else None
+
+
+def _split_list(option: str, text: str) -> list[str]:
+    """A literal value can have commas, and what follows one must not be taken for a key."""
+    return [text] if option == "--set-literal" else re.split(r"(?<!\\),", text)

@@ -136,6 +136,7 @@ class _PlaceholderSearch:
             [path for path in self._ci_keys if path not in self._gaps],
         )
         new_values = [value for value in values if value.path not in self._gaps]
+        del new_values[_MAX_PLACEHOLDERS - len(self._gaps) :]  # each one can cost a run of helm
         for value in new_values:
             self._add(value, error.message)
         if len(new_values) > 1 and new_values[0].origin is ValueOrigin.CI:
