@@ -39,6 +39,8 @@ ROOT_FILES = {
     "config/base.yaml": "releases: [{name: a, chart: docs}]",
     "config/literal.yaml.gotmpl": 'a: {{ readFile "docs/a.yaml" }}',
     "config/computed.yaml.gotmpl": "a: {{ readFile .Values.file }}",
+    "config/templates/base.yaml": "releases: [{name: a, chart: docs}]",
+    "config/release.tpl": "chart: docs",
     "config/plain.yaml": "docs: {enabled: true}",
 }
 
@@ -52,6 +54,8 @@ ROOT_FILES = {
         ("helmfiles: [apps/reader/helmfile.yaml]", True),
         ("helmfiles: ['*/helmfile.yaml']", True),
         ("bases:\n- config/base.yaml", True),
+        ("bases: [config/templates/base.yaml]", True),
+        ('a: {{ tpl (readFile "config/release.tpl") . }}', True),
         ("releases: [{chart: .}]", True),
         ("releases: [{chart: ./docs}]", True),
         ("releases: [{values: [docs/a.yaml]}]", True),
@@ -72,3 +76,12 @@ def test_a_root_helmfile_reads_only_the_paths_that_it_may_name(
     add_named_inputs(reads, "helmfile.yaml")
 
     assert ("docs/a.yaml" in reads.paths) == reads_docs
+
+
+def test_a_root_helmfile_reads_its_template_helpers(tmp_path: Path) -> None:
+    write_files(tmp_path, ROOT_FILES | {"helmfile.yaml": "", "_helpers.tpl": "chart: docs"})
+    reads = Reads(tmp_path)
+
+    add_named_inputs(reads, "helmfile.yaml")
+
+    assert {"_helpers.tpl", "docs/a.yaml"} <= reads.paths

@@ -5,7 +5,11 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence, Set
 
-from foretell.kubernetes.helmfile.root_paths import WHOLE_REPOSITORY, list_bases, list_named_paths
+from foretell.kubernetes.helmfile.root_paths import (
+    WHOLE_REPOSITORY,
+    list_included_files,
+    list_named_paths,
+)
 from foretell.kubernetes.inputs import read_input
 from foretell.system.reads import Reads, list_paths_to_parents
 
@@ -19,6 +23,7 @@ _PATH_BY_RELEASE = re.compile(
 """Matches a path in which nothing varies but a release's name and namespace."""
 _VARIABLE = re.compile(rf"{_RELEASE_FIELD}|%[sv]")
 _STATE_SUFFIXES = (".yaml", ".yml", ".gotmpl")
+_CODE_SUFFIXES = (*_STATE_SUFFIXES, ".tpl")
 _RELEASES = re.compile(rb"(?m)^releases:")
 _INCLUDES_ANY_FILE = re.compile(rb"(?m)helmfiles:|^bases:(?>[^\n{*]|\n(?![a-zA-Z]))*+[{*]")
 """Matches where a helmfile may include another one whose name it doesn't spell out."""
@@ -56,15 +61,22 @@ class _NamedPaths:
     def __init__(self, reads: Reads, helmfile: str) -> None:
         self._reads = reads
         self._top_names = os.listdir(reads.root)
-        self._bases = set[str]()
-        self.patterns = {helmfile, *(name for name in self._top_names if name.endswith(".lock"))}
+        self._included = set[str]()
+
+        # helmfile loads its lock file and its template helpers without being told to.
+        implicit = (name for name in self._top_names if name.endswith((".lock", ".tpl")))
+        self.patterns = {helmfile, *implicit}
+
+    def is_in_root(self, file: str) -> bool:
+        """Return whether the paths in a file start at the root, as far as is known yet."""
+        return file in self._included or ("/" not in file and file.endswith(_CODE_SUFFIXES))
 
     def add_file(self, file: str, text: str) -> None:
-        """Add the paths in a file. A base is only recognized after the helmfile that lists it."""
-        is_in_root = "/" not in file or file in self._bases
+        """Add the paths in a file. An included file must come after the one that includes it."""
+        is_in_root = self.is_in_root(file)
         if is_in_root:
-            for pattern in list_bases(text):
-                self._bases.update(self._reads.add_files(pattern))
+            for pattern in list_included_files(text):
+                self._included.update(self._reads.add_files(pattern))
 
         for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
             if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
@@ -93,7 +105,7 @@ def _add_reachable_files(
             is_state = file.endswith(_STATE_SUFFIXES) and "/templates/" not in file
             if is_state and _HAS_OWN_PATHS.search(content):
                 folders.add(folder)
-            if is_state and named_paths:
+            if named_paths and (is_state or named_paths.is_in_root(file)):
                 named_paths.add_file(file, content.decode(errors="replace"))
             names_releases = b"releases:" in content or file.startswith(own_folder)
             if is_state and names_releases and file not in other_helmfiles:

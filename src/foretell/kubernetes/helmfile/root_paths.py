@@ -49,7 +49,9 @@ def list_named_paths(text: str, *, is_in_root: bool) -> Iterator[str]:
             yield path + variable
 
 
-def list_bases(text: str) -> Iterator[str]:
-    """Yield the paths under `bases`. Paths in those files start at the helmfile that uses them."""
+def list_included_files(text: str) -> Iterator[str]:
+    """Yield the bases and the files that a template reads. Their paths start at the helmfile."""
     for block in _BASES.findall(text):
         yield from list_named_paths(block, is_in_root=False)
+    for argument in filter(None, _READ_CALL.findall(text)):
+        yield argument.strip('"')
