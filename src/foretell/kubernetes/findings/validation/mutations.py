@@ -27,7 +27,7 @@ _OTHER_KINDS = (
 )
 _REPAIRED_FIELDS = {
     "PodSecurity": "securityContext",
-    "quota": "resources",
+    "must specify": "resources",  # a quota
     "usage per": "resources",  # a LimitRange
     POLICY[1]: "",  # it can demand any field
 }
@@ -63,8 +63,11 @@ def find_mutating_policy(
             if mutation and _sets(mutation, field) and _may_match(get_map(rule, "match"), item):
                 return policy
 
-    others = cluster.list_kind(*_OTHER_KINDS)
-    return next((policy for policy in others if _sets(policy.value.get("spec"), field)), None)
+    for policy in cluster.list_kind(*_OTHER_KINDS):
+        spec = get_map(policy.value, "spec")
+        if _sets([spec.get(key) for key in ("mutations", "location", "parameters")], field):
+            return policy
+    return None
 
 
 def _sets(mutation: Any, field: str) -> bool:
