@@ -24,7 +24,7 @@ from foretell.kubernetes.sources.remotes import is_same_repository, parse_source
 from foretell.system.tree import join_without_links
 from foretell.text.yaml import load_documents
 
-_PATH_KEY = re.compile(r"(?i)(?:path|dir|directory|directorie|folder)s?\Z")
+_PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
 _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
 _MAX_FILE_BYTES = 1024**2
@@ -134,7 +134,10 @@ def _list_fields(value: Any, keys: tuple[str, ...] = ("",)) -> Iterator[_Field]:
 
 
 def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
-    """Return the existing directories that fields such as `path` name, or none for the root."""
+    """Return the existing directories that fields such as `path` name.
+
+    The list is empty, which means any file, if one of them is the root.
+    """
     directories = set()
     for keys, text in fields:
         # An absolute path is a URL's or a container's.

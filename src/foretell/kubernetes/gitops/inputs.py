@@ -12,7 +12,9 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.specs import GitPath, RenderGap, Variables
 
-_DEPLOYABLE_FILE = re.compile(r"(?!\.|docs?/).*\.(?:ya?ml|tpl|env|(?:j|lib)sonnet)")
+_DEPLOYABLE_FILE = re.compile(
+    r"(?!\.|docs?/).*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini|(?:j|lib)sonnet)"
+)
 
 
 async def find_source_inputs(
