@@ -38,15 +38,16 @@ _NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 class LoneSource:
     """A source that is rendered on its own. `assumption` says why.
 
-    `guess` has the names in its path. `answer` is the setting that would let its owner be followed.
-    It's None to suggest the path's entry in `discovery.apps`, and "" if no setting helps.
+    `guess` has the names in its path. `answer` is set if a setting would let its owner be followed.
+    Otherwise, the path's entry in `discovery.apps` is suggested if it `can_be_listed`.
     """
 
     guess: DiscoveredTarget
     application: str
     assumption: str
-    answer: str | None = None
+    answer: str = ""
     kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
+    can_be_listed: bool = True
 
     @property
     def target(self) -> DiscoveredTarget:
@@ -165,7 +166,7 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
     for source in sources:
         path = source.guess.path
         answer = source.answer
-        if answer is None:
+        if source.can_be_listed and not answer:
             line = describe_path([other.guess for other in sources if other.guess.path == path])
             answer = make_answer(**declare_path(path, line))
 
@@ -257,19 +258,19 @@ def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -
 def _make_source(target: DiscoveredTarget, file: str, owners: Sequence[SourceUse]) -> LoneSource:
     namespaces = {use.namespace for use in owners if _NAMESPACE.fullmatch(use.namespace)}
     guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
-    assumption = describe_assumption(target.path, owners)
-    return LoneSource(guess, _name_application(target, file), assumption, _suggest(owners))
 
-
-def _suggest(owners: Sequence[SourceUse]) -> str | None:
-    """Return the setting that lets a plan follow the deployers, as in `LoneSource.answer`."""
     can_be_listed = all(use.is_replaced_by_listing for use in owners)
-    for obstacle in (use.obstacle for use in owners if use.obstacle):
-        # The path's own entry says more than a made-up list of clusters.
-        prefers_entry = can_be_listed and obstacle.reason is Reason.UNKNOWN_CLUSTERS
-        if obstacle.answer and not prefers_entry:
-            return obstacle.answer
-    return None if can_be_listed else ""
+    obstacles = [use.obstacle for use in owners if use.obstacle and use.obstacle.answer]
+    if can_be_listed:  # the path's own entry says more than a made-up list of clusters
+        obstacles = [item for item in obstacles if item.reason is not Reason.UNKNOWN_CLUSTERS]
+
+    return LoneSource(
+        guess=guess,
+        application=_name_application(target, file),
+        assumption=describe_assumption(target.path, owners),
+        answer=obstacles[0].answer if obstacles else "",
+        can_be_listed=can_be_listed,
+    )
 
 
 def _name_application(target: DiscoveredTarget, file: str) -> str:

@@ -36,7 +36,9 @@ def find_unused_defaults(
 
         is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
         for rollup in _select_with_parts(targets, {identifier}):
-            if _fails_at_base(rollup) or (is_shown_elsewhere and _only_lacks_values(rollup)):
+            if _cannot_render_without_values(rollup) or (
+                is_shown_elsewhere and _only_lacks_values(rollup)
+            ):
                 unused.add(rollup.target.id)
 
     return unused | {rollup.target.id for rollup in targets if rollup.target.parent_id in unused}
@@ -56,8 +58,11 @@ def _renders(rollup: TargetRollup) -> bool:
     return rollup.status is Status.COMPLETED and not has_error
 
 
-def _fails_at_base(rollup: TargetRollup) -> bool:
-    """Return whether the base can't render the target. A new chart has no base."""
+def _cannot_render_without_values(rollup: TargetRollup) -> bool:
+    """Return whether the defaults fail at the base, or give no definite result.
+
+    The latter counts for a new chart, and for one that already needs placeholders at the base.
+    """
     if rollup.has_crashed:
         return False
 

@@ -20,16 +20,16 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> set[str]:
 
     A path counts only if its own deployer shows a change, so this never leads to "No changes".
     """
-    own_paths = set[str]()
+    own_paths = set[str | None]()
     for rollup in targets:
         for use in rollup.uses:
-            if use.owner and rollup.has_changes and not use.obstacle:
-                own_paths.update(use.paths[:1])
+            if use.owner and use.paths and rollup.has_changes and not use.obstacle:
+                own_paths.add(use.main_path)
 
     foreign, doubtful = set[str](), set[str]()
     for rollup in targets:
         for use in rollup.uses:
-            if _has_unknown_repository(use) and own_paths.intersection(use.paths[:1]):
+            if _has_unknown_repository(use) and use.main_path in own_paths:
                 foreign.update(use.files)
             elif use.obstacle:
                 doubtful.update(use.files)

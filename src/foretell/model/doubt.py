@@ -86,7 +86,7 @@ class AssumptionKind(StrEnum):
     UNRENDERED_FILE = "unrendered-file"
     """The target exists only to show a changed file that no other target has rendered."""
     UNPLANNED_SOURCE = "unplanned-source"
-    """Discovery has left the source out, but a change that no target gets has an effect on it."""
+    """Discovery skipped this source, but the change affects it and no planned target."""
 
 
 @dataclass(frozen=True, slots=True)

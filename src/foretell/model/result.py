@@ -354,6 +354,11 @@ class SourceUse:
     passes_values: bool = False
 
     @property
+    def main_path(self) -> str | None:
+        """The directory or chart of its first source, without the values files."""
+        return self.paths[0] if self.paths else None
+
+    @property
     def has_other_source(self) -> bool:
         """Whether the planned revision can stand in for its source."""
         return bool(self.revision or self.missing_source)

@@ -15,7 +15,7 @@ _REFERRING_FILE = re.compile(
     r"(?!\.|docs?/).*\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue)"
 )
 _PATH_WORD = re.compile(r"(?<![\w./-])[\w./-]++(?!:)")
-"""Matches a word that may be a path. A key such as `images:` is none."""
+"""Matches a possible path, but not a YAML key such as `images:`."""
 
 
 class ComparedCheckouts:
@@ -59,7 +59,7 @@ class ComparedCheckouts:
 def _names_path(text: str, directory: str, path: str) -> bool:
     """Return whether a word leads to the path, from the file's directory or from the root."""
     for word in _PATH_WORD.findall(text):
-        # A leading slash is left of `file://` or `${path.module}/`.
+        # Strip the slash that remains from `file://` or `${path.module}/`.
         relative = word.lstrip("/")
         for candidate in (relative, posixpath.join(directory, relative)):
             if f"{posixpath.normpath(candidate)}/".startswith(f"{path}/"):

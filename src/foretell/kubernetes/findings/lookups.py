@@ -7,8 +7,8 @@ checks decide. For example, the check of Service selectors declares:
     on_update_of(SERVICE)          an edited Service brings in the workloads of its namespace
     on_workload_change(_labels)    a workload with other labels brings in the Services
 
-So an image update, which no lookup reacts to, renders nothing else. `ANY_UPDATE` is always correct,
-but makes every plan render more.
+So an image update looks up only the workload's claims and version selectors. `ANY_UPDATE` is always
+correct, but makes every plan render more.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -96,9 +96,9 @@ def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
     for find in DOUBTS:
         doubts += find(pair, change)
 
-    # Several gaps can lead to the same doubt. It isn't pre-existing if one of them is new.
-    repeated = {replace(doubt, is_standing=True) for doubt in doubts if not doubt.is_standing}
-    return [doubt for doubt in doubts if doubt not in repeated]
+    # Several gaps can lead to the same diagnostic. Drop a pre-existing one if an equal one is new.
+    superseded = {replace(doubt, is_standing=True) for doubt in doubts if not doubt.is_standing}
+    return [doubt for doubt in doubts if doubt not in superseded]
 
 
 # Gaps

@@ -272,7 +272,7 @@ class Release:
     """Whether it's also rendered the other way, as an install or an upgrade, for the rules."""
     pulls_dependencies: bool = True
     is_installed_by_ci: bool = False
-    """Whether no known deployer has it, so that the repository's CI may pass it more values."""
+    """True if no Flux, Argo CD or helmfile definition deploys it, so CI may pass more values."""
 
     @property
     def location(self) -> GitPath | RemoteChart:
