@@ -192,7 +192,8 @@ class Reason(StrEnum):
     Fix the error that the note quotes."""
     NEW_ERROR = "new-error"
     """The source can be rendered without the change, but not with it. That fails the check, unless
-    the source was rendered on an assumption.
+    the source was rendered on an assumption, and a value, a variable or a git-ignored file could
+    repair it.
 
     `cannot render Kustomization/flux-system/apps: apps/wbe doesn't exist`
 
@@ -215,7 +216,7 @@ class Reason(StrEnum):
     to `discovery.repoAliases`."""
     RENDERED_ALONE = "rendered-alone"
     """A folder or a chart was rendered by itself, because Foretell found nothing that deploys it,
-    or couldn't follow what does.
+    or couldn't follow what does. That includes a base whose overlays all hide the change.
 
     `apps/web/prod was rendered on its own, because nothing is known to deploy it`
 
@@ -231,7 +232,8 @@ class Reason(StrEnum):
     # Foretell shows the change, and has something to add.
 
     DEFAULT_VALUES = "default-values"
-    """Foretell found no values for a chart. Your deployment may turn on more of its templates.
+    """Foretell found no values for a chart, or none for production. Your deployment may turn on
+    more of its templates.
 
     `the plan knows only the default values of charts/web`
 
