@@ -38,6 +38,8 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
     layout = graph.layout
     if path not in layout.kustomizations:
         return False
+    if is_base_of_other_environment(graph, path):
+        return True
 
     for reader in graph.list_readers(path):
         name = _find_distinguishing_name(path, reader)
@@ -46,6 +48,16 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
         if name == read_names(path).environment or has_base(layout, path):
             return True
     return False
+
+
+def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
+    """Return whether an environment includes a kustomization that is named after another one."""
+    environment = read_names(path).environment
+    if environment != posixpath.basename(path) or path not in graph.layout.kustomizations:
+        return False
+
+    others = {read_names(reader).environment for reader in graph.list_readers(path)}
+    return bool(others - {environment, ""})
 
 
 def _find_distinguishing_name(path: str, sibling: str) -> str | None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import is_shared, read_names
-from foretell.discovery.overlays import has_base, is_included_overlay
+from foretell.discovery.overlays import has_base, is_base_of_other_environment, is_included_overlay
 from foretell.discovery.questions import Question, ask_if_deployed
 from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
@@ -92,7 +92,8 @@ class Roots:
 
     def _is_base_of_deployed(self, path: str) -> bool:
         """Return whether a path is included in one that Flux, Argo CD or helmfile deploys."""
-        if path not in self.included:
+        # Deploying staging says nothing about the production overlay that it includes.
+        if path not in self.included or is_base_of_other_environment(self._graph, path):
             return False
         deployed = self.deployed.union(self._clusters)
         return any(is_within(reader, deployed) for reader in self._graph.find_all_readers(path))
@@ -161,7 +162,9 @@ class Roots:
         for path in paths:
             if path in self._layout.helmfiles.paths:
                 continue
-            if is_within(path, managed_folders):
+            if is_base_of_other_environment(self._graph, path):
+                self.paths.append(path)
+            elif is_within(path, managed_folders):
                 reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
                 self.questions.append(ask_if_deployed(path, reason))
             elif path in overlays and _is_unused_base(self._layout, path, overlays):

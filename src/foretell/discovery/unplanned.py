@@ -27,6 +27,7 @@ from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
+from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.doubt import AssumptionKind, make_answer
 from foretell.model.result import SourceUse
 from foretell.text.globs import matches_any
@@ -78,12 +79,15 @@ class _SourceFinder:
         """Return whether both revisions have a kustomization or chart that can be rendered here."""
         layout = self._layout
         if path in layout.kustomizations and path not in layout.components:
-            marker = layout.kustomizations[path]
+            markers = [posixpath.join(path, name) for name in KUSTOMIZATION_FILES]
         elif path in self._graph.values_files:
-            marker = posixpath.join(path, "Chart.yaml")
+            markers = [posixpath.join(path, "Chart.yaml")]
         else:
             return False
-        return self._is_in_all_revisions(marker) and not is_skipped(marker)
+
+        revisions = layout.files.revisions
+        is_in_both = all(not revision.files.isdisjoint(markers) for revision in revisions)
+        return is_in_both and not is_skipped(markers[0])
 
     def _is_in_all_revisions(self, file: str) -> bool:
         return all(file in revision.files for revision in self._layout.files.revisions)

@@ -184,3 +184,41 @@ async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: 
 
     assert result.changes
     assert "on its own" not in result.comment
+
+
+@pytest.mark.parametrize(
+    "staging",
+    [
+        overlay("staging/eu", "../production", 1),
+        overlay("staging", "production", 1)
+        | {
+            "argo/web.yaml": manifest(
+                "Application",
+                "web",
+                source={"repoURL": URL, "path": "deploy/staging"},
+                destination={"namespace": "web"},
+            )
+        },
+    ],
+    ids=["nested", "deployed by Argo CD"],
+)
+async def test_a_change_in_staging_does_not_hide_another_in_production(
+    shop: Shop, staging: dict[str, str]
+) -> None:
+    files = BASE | overlay("production", "base", 6) | staging
+    new_image = {"deploy/base/web.yaml": DEPLOYMENT.replace("web:1", "web:2")}
+
+    result = await plan(shop, files, overlay("production", "base", 0) | new_image)
+
+    assert "+  replicas: 0" in result.comment
+
+
+async def test_a_base_is_rendered_although_its_kustomization_is_renamed(shop: Shop) -> None:
+    files = BASE | overlay("staging", "base", 1)
+    edits = {
+        "deploy/base/kustomization.yaml": None,
+        "deploy/base/kustomization.yml": "resources: [web.yaml]",
+        "deploy/base/web.yaml": DEPLOYMENT.replace("replicas: 2", "replicas: 0"),
+    }
+
+    assert (await plan(shop, files, edits)).changes
