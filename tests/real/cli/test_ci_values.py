@@ -212,3 +212,35 @@ async def test_a_condition_can_get_a_value_through_a_helper(shop: Shop, conditio
     result = await plan_edit(shop, workflow("stage") | helper, lines, old="small")
 
     assert result.risk == "unknown"
+
+
+def run_in_ci(*lines: str) -> dict[str, str]:
+    return {WORKFLOW: "steps:\n  - run: |\n" + "".join(f"      {line}\n" for line in lines)}
+
+
+SET_KEY = "--set db.key=$KEY"
+COMMANDS = {
+    "Makefile": {"Makefile": "deploy:\n\thelm upgrade web chart --set db.key=$(KEY)\n"},
+    "GitLab include": {
+        ".gitlab-ci.yml": "include: [{local: /ci/deploy.yml}]",
+        "ci/deploy.yml": f"deploy:\n  script: helm upgrade web chart {SET_KEY}\n",
+    },
+    "helm template": run_in_ci(f"helm template chart {SET_KEY} | kubectl apply -f -"),
+    "array": run_in_ci(f"ARGS=({SET_KEY})", 'helm upgrade web chart "${ARGS[@]}"'),
+    "file in git": run_in_ci("helm upgrade web chart -f ops/a.yml") | {"ops/a.yml": "db: {key: a}"},
+    "file in a secret": run_in_ci("helm upgrade web chart -f $VALUES"),
+}
+UNRELATED_COMMANDS = {
+    "test": run_in_ci(f"helm template chart {SET_KEY} | kubeconform"),
+    "file without it": run_in_ci("helm upgrade web chart -f chart/values-prod.yaml"),
+}
+
+
+@pytest.mark.parametrize("name", COMMANDS | UNRELATED_COMMANDS)
+async def test_a_new_chart_passes_only_if_ci_may_supply_its_value(shop: Shop, name: str) -> None:
+    chart = CHART | {TEMPLATE: CONFIG_MAP + "  key: {{ .Values.db.key }}"}
+    branches = shop.propose((COMMANDS | UNRELATED_COMMANDS)[name], chart)
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.code == (0 if name in COMMANDS else 1), result.comment

@@ -1,4 +1,4 @@
-"""Read the `helm upgrade` and `helm install` commands of a repository's CI workflows.
+"""Read the helm commands by which a repository's CI deploys its charts.
 
 This searches text. It runs nothing and interprets no shell, so each variable becomes `*`:
 
@@ -11,27 +11,33 @@ import posixpath
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+from foretell.errors import ForetellError
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.text.nested import get_field
 from foretell.text.paths import join
+from foretell.text.yaml import load_documents
 
 _WORKFLOW = re.compile(
     r"(?:\.(?:github|gitea|forgejo|gitlab|circleci|buildkite|woodpecker)/.*"
     r"|\.gitlab-ci|\.drone|azure-pipelines|bitbucket-pipelines)\.ya?ml|Jenkinsfile"
 )
 _SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")
+_TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
 _WORD = re.compile(r"[\w./-]++")
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
 _COMMAND = re.compile(
-    r"\bhelm3? ((?:-\S++ (?:[^-\s]\S*+ )?){0,3})(?:upgrade|install)\b"
+    r"\bhelm3? ((?:-\S++ (?:[^-\s]\S*+ )?){0,3})(upgrade|install|template)\b"
     r"((?>\\\r?\n|\n[ \t]*+(?=--?\w)|[^\n])*+)"
 )
 """A command goes on after a backslash, and in a folded scalar on each line that has an option."""
+_APPLIES_MANIFESTS = re.compile(r"\b(?:kubectl|oc)\b[^\n]{0,200}?\bapply\b")
+_ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
 _VARIABLE = re.compile(r"\$\{\{.{0,200}?\}\}|\$\{[^{}]*+\}|\$\([^()]*+\)|\$\w++|<<[^<>]*+>>")
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
 _SET_OPTIONS = ("--set", "--set-string", "--set-file", "--set-json", "--set-literal")
@@ -75,51 +81,108 @@ def find_set_keys(root: Path, directory: str, chart_name: str) -> list[tuple[str
         root: The checkout of one revision.
         directory: The chart's path in that checkout.
     """
+    commands = _list_chart_commands(RepositoryFiles([root]), directory, chart_name)
+    return sorted({key for command in commands for key in command.list_set_keys()})
+
+
+def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:
+    """Return whether a CI command passes a values file that has a key, or that isn't in git."""
     files = RepositoryFiles([root])
-    keys = set[tuple[str, ...]]()
-    for command in list_helm_commands(files):
-        path = join(command.chart)
-        if join(path, "Chart.yaml") in files.files:
-            is_for_chart = path == join(directory)
-        else:
-            is_for_chart = command.may_install(directory) or command.may_install(chart_name)
-        if is_for_chart:
-            keys.update(command.list_set_keys())
-    return sorted(keys)
+    for command in _list_chart_commands(files, directory, chart_name):
+        for pattern in command.options.get("--values", ()):
+            # The command can run in any directory.
+            name = posixpath.basename(pattern)
+            paths = [path for path in files.files if fnmatchcase(posixpath.basename(path), name)]
+            if name == "*" or not paths or any(_has_key(files.read(path), key) for path in paths):
+                return True
+    return False
+
+
+def _has_key(text: str, key: tuple[str, ...]) -> bool:
+    with suppress(ForetellError):
+        documents = load_documents(text, source="values")
+        return any(get_field(document.value, *key) is not None for document in documents)
+    return False
+
+
+def _list_chart_commands(
+    files: RepositoryFiles, directory: str, chart_name: str
+) -> Iterator[HelmCommand]:
+    """Yield all commands that may deploy a chart.
+
+    Missing one could hide a change. So this searches more files than `list_helm_commands`.
+    """
+    starts = [x for x in files.files if _WORKFLOW.fullmatch(x) or _TASK_FILE.fullmatch(x)]
+    named = _find_named_files(files, starts)
+    included = [x for x in named if _SCRIPT.fullmatch(x) or x.endswith((".yaml", ".yml"))]
+
+    for path in {*starts, *included}:
+        for command in _read_commands(files.read(path)):
+            chart = join(command.chart)
+            if join(chart, "Chart.yaml") in files.files:
+                is_for_chart = chart == join(directory)
+            else:
+                is_for_chart = command.may_install(directory) or command.may_install(chart_name)
+            if is_for_chart:
+                yield command
 
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
     """Yield the commands of the workflows, and of the scripts that they name."""
     workflows = sorted(filter(_WORKFLOW.fullmatch, files.files))
-    words = {join(word) for path in workflows for word in _WORD.findall(files.read(path))}
-    scripts = sorted(filter(_SCRIPT.fullmatch, words & files.files))
-
+    scripts = sorted(filter(_SCRIPT.fullmatch, _find_named_files(files, workflows)))
     for path in (*workflows, *scripts):
-        text = _VARIABLE.sub("*", _COMMENT_LINE.sub("", files.read(path)))
-        for arguments in _COMMAND.findall(text):
-            if command := _parse_command(" ".join(arguments)):
-                yield command
+        yield from _read_commands(files.read(path))
 
 
-def _parse_command(text: str) -> HelmCommand | None:
-    words: list[str] = []
-    with suppress(ValueError):  # YAML's own quote can end the command
-        lexer = shlex.shlex(re.sub(r"\\\r?\n", " ", text), posix=True, punctuation_chars=";&|")
-        lexer.whitespace_split = True
-        for word in lexer:
-            if word[:1] in (";", "&", "|"):
-                break
-            words.append(re.sub(r"\*+", "*", word))
+def _find_named_files(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
+    words = (word for path in paths for word in _WORD.findall(files.read(path)))
+    return {join(word.lstrip("/")) for word in words} & files.files
 
-    positional, options, remaining = [], defaultdict[str, list[str]](list), iter(words)
-    for word in remaining:
+
+def _read_commands(text: str) -> Iterator[HelmCommand]:
+    text = _VARIABLE.sub("*", _COMMENT_LINE.sub("", text))
+    applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
+    assignments = _ANY_SET_OPTION.findall(text)
+
+    for before, verb, after in _COMMAND.findall(text):
+        # Without kubectl, `helm template` is only a test.
+        if verb == "template" and not applies_manifests:
+            continue
+
+        positional, options = _parse_arguments(f"{before} {after}")
+        if verb == "template" and len(positional) == 1:
+            positional.insert(0, "*")  # the release's name is optional
+        if "*" in positional[2:]:  # a variable may hold any option of the file
+            options["--set"] += assignments
+        if len(positional) >= 2:
+            yield HelmCommand(positional[0], positional[1], dict(options))
+
+
+def _parse_arguments(text: str) -> tuple[list[str], defaultdict[str, list[str]]]:
+    """Return a command's positional arguments, and the values of its options."""
+    positional = []
+    options = defaultdict[str, list[str]](list)
+    words = _split_words(text)
+    for word in words:
         name, has_value, value = word.partition("=")
         name = _SHORT_OPTIONS.get(name, name)
         if name in _OPTIONS_WITH_VALUE:
-            options[name] += _split_list(name, value if has_value else next(remaining, ""))
+            options[name] += _split_list(name, value if has_value else next(words, ""))
         elif not word.startswith("-"):
             positional.append(word)
-    return HelmCommand(positional[0], positional[1], options) if positional[1:] else None
+    return positional, options
+
+
+def _split_words(text: str) -> Iterator[str]:
+    """Yield the words of a command, up to a pipe or another command."""
+    lexer = shlex.shlex(re.sub(r"\\\r?\n", " ", text), posix=True, punctuation_chars=";&|")
+    lexer.whitespace_split = True
+    with suppress(ValueError):  # YAML's own quote can end the command
+        for word in lexer:
+            if word[:1] in (";", "&", "|"):
+                return
+            yield re.sub(r"\*+", "*", word)
 
 
 def _split_list(option: str, text: str) -> list[str]:

@@ -24,9 +24,11 @@ from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.helm.render import ChartError, HelmInputs, HelmOutput, merge_values
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
+from foretell.kubernetes.releases.ci_commands import may_set_in_file
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
+    GitPath,
     MissingValue,
     Release,
     RenderGap,
@@ -138,10 +140,22 @@ class _PlaceholderSearch:
         new_values = [value for value in values if value.path not in self._gaps]
         del new_values[_MAX_PLACEHOLDERS - len(self._gaps) :]  # each one can cost a run of helm
         for value in new_values:
+            if value.origin is ValueOrigin.UNKNOWN and await self._may_be_in_ci_file(value.path):
+                value = replace(value, origin=ValueOrigin.DECLARED)
             self._add(value, error.message)
         if len(new_values) > 1 and new_values[0].origin is ValueOrigin.CI:
             self._added_together += [value.path for value in new_values]
         return bool(new_values)
+
+    async def _may_be_in_ci_file(self, path: ValuePath) -> bool:
+        location = self._release.chart
+        if not (self._release.is_installed_by_ci and isinstance(location, GitPath)):
+            return False
+
+        chart_name = self._inputs.chart.info.name
+        return await self._context.tools.isolation.run(
+            may_set_in_file, self._context.root, location.path, chart_name, path
+        )
 
     async def _remove_needless(self, output: HelmOutput) -> ChartRender:
         """Of several placeholders that were added for one error, keep only the needed ones."""

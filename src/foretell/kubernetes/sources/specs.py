@@ -53,7 +53,7 @@ class ValueOrigin(StrEnum):
     CI = "ci"
     """A CI command passes it with `--set`."""
     DECLARED = "declared"
-    """The template calls it `required`, or another values file of the chart sets it."""
+    """The template calls it `required`, or a values file of the chart or of CI may set it."""
     UNKNOWN = "unknown"
     """There is none, so its name may be a typo."""
 
