@@ -64,7 +64,9 @@ def _list_warnings(rollup: TargetRollup) -> list[Doubt]:
     A pre-existing note, such as "rendered with its defaults", doesn't. But if the target is
     Unknown, the note may name the cause.
     """
-    has_unknown_result = is_unknown(rollup.doubts)
+    # A suggestion never contains a value that isn't in git, so it can't help with one.
+    causes = (doubt for doubt in rollup.doubts if doubt.reason is not Reason.HIDDEN_VALUE)
+    has_unknown_result = is_unknown(causes)
 
     warnings = []
     for doubt in rollup.doubts:

@@ -244,3 +244,39 @@ async def test_a_new_chart_passes_only_if_ci_may_supply_its_value(shop: Shop, na
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     assert result.code == (0 if name in COMMANDS else 1), result.comment
+
+
+SUBCHART = {
+    "chart/Chart.yaml": CHART["chart/Chart.yaml"]
+    + "\ndependencies: [{name: db, version: 1.0.0, condition: db.enabled}]",
+    "chart/values.yaml": "db: {enabled: false}",
+    "chart/charts/db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0",
+    "chart/charts/db/templates/db.yaml": CONFIG_MAP.replace("web", "db"),
+    TEMPLATE: CONFIG_MAP,
+}
+CHOSEN_FILE = {
+    "chart/files/prod.conf": "red",
+    TEMPLATE: CONFIG_MAP + '  a: "{{ .Files.Get (printf `files/%s.conf` .Values.stage) }}"',
+}
+CHOSEN_VALUE = {
+    "chart/values.yaml": "{stage: dev, colors: {dev: green, prod: red}}",
+    TEMPLATE: CONFIG_MAP + "  a: {{ index .Values.colors .Values.stage }}",
+}
+
+
+@pytest.mark.parametrize(
+    ("files", "key", "path"),
+    [
+        (SUBCHART, "db.enabled", "chart/charts/db/templates/db.yaml"),
+        (CHOSEN_FILE, "stage", "chart/files/prod.conf"),
+        (CHOSEN_VALUE, "stage", "chart/values.yaml"),
+    ],
+    ids=["subchart", "file", "value"],
+)
+async def test_an_edit_of_what_a_value_selects_is_unknown(
+    shop: Shop, files: dict[str, str], key: str, path: str
+) -> None:
+    result = await plan(shop, workflow(key) | files, {path: files[path].replace("red", "blue")})
+
+    assert result.risk == "unknown"
+    assert "```yaml" not in result.comment

@@ -107,7 +107,7 @@ def _doubt_ci_values(
                 f"{join_names(dependency.keys)}, which your CI passes with `--set`. To plan with "
                 "the real value, add it to `values` in the inventory"
             )
-            yield Doubt(Reason.UNSEEN_CHANGE, detail)
+            yield Doubt(Reason.HIDDEN_VALUE, detail)
 
 
 def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:

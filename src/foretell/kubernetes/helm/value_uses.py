@@ -22,11 +22,14 @@ from foretell.text.paths import find_reachable
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 _PASSES_ON = re.compile(
-    rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary)\b|\$\w++ *+:?="
+    rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary|index|get|dig)\b"
+    rb"|\.Files\b|\$\w++ *+:?="
 )
 _CONTROLS = re.compile(rb"(?<![.$\w])(?:if|with|range|ternary)\b|\$\w++ *+:?=")
+_DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 _DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
+_STANDARD_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values[^/]{0,100}\Z)")
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
 _MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
 
@@ -58,15 +61,22 @@ class ChartTemplates:
 
     def find_dependencies(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
         """Return an entry for each template that renders objects and reads one of the values."""
+        switches = self._find_subchart_switches(paths)
+
         dependencies = []
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
             code = self._expand(name)
             uses = self._find_all_uses(code, name, paths)
+            if switches and list_subcharts(name):
+                uses.append(_Use(b"if", switches))  # the whole subchart is conditional
             if not uses:
                 continue
 
             passed_on = [use for use in uses if use.passes_on]
             affected = code if passed_on else b"".join(use.action for use in uses)
+            if any(b".Files" in use.action for use in uses):
+                affected += self._join_readable_files()
+
             keys = {".".join(path) for use in passed_on or uses for path in use.paths}
             dependencies.append(
                 ValueDependency(
@@ -77,6 +87,17 @@ class ChartTemplates:
                 )
             )
         return dependencies
+
+    def _find_subchart_switches(self, paths: Sequence[ValuePath]) -> frozenset[ValuePath]:
+        """Return those of the values that are the `condition` of a dependency."""
+        definition = self._files.get("Chart.yaml", b"") + self._files.get("requirements.yaml", b"")
+        conditions = b",".join(_DEPENDENCY_CONDITION.findall(definition)).decode().split(",")
+        return frozenset(path for path in paths if ".".join(path) in conditions)
+
+    def _join_readable_files(self) -> bytes:
+        """Return the files that a value may choose with `.Files`."""
+        names = [name for name in sorted(self._files) if not _STANDARD_FILE.search(name)]
+        return b"\0".join(self._files[name] for name in names)
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""
