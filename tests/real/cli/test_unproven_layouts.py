@@ -222,3 +222,23 @@ async def test_a_base_is_rendered_although_its_kustomization_is_renamed(shop: Sh
     }
 
     assert (await plan(shop, files, edits)).changes
+
+
+async def test_a_resource_that_ci_generates_does_not_block(shop: Shop) -> None:
+    files = BASE | overlay("production", "base", 6) | {".gitignore": "generated/"}
+    edits = {"deploy/production/kustomization.yaml": "resources: [../base, generated]"}
+
+    result = await plan(shop, files, edits)
+
+    assert (result.code, result.risk) == (0, "unknown")
+
+
+async def test_a_new_submodule_does_not_block(shop: Shop) -> None:
+    edits = {"deploy/production/kustomization.yaml": "resources: [../base, ../../shared]"}
+    branches = shop.propose(BASE | overlay("production", "base", 6), edits)
+    branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},shared")
+    branches.git("commit", "--message", "Add a submodule")
+
+    result = await shop.plan_on_laptop("--no-validate")
+
+    assert (result.code, result.risk) == (0, "unknown")

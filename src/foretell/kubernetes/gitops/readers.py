@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from foretell.errors import (
     AgentRejected,
     ForetellError,
+    MissingPath,
     NotRenderable,
     VersionNotFound,
 )
@@ -131,12 +132,15 @@ def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bo
         return RenderGap(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
+    # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
+    may_be_generated = owner is None and isinstance(error, MissingPath) and error.is_ignored
+    may_succeed = may_fail or may_have_variables or may_be_generated
     lacks_apis = isinstance(error, ChartError) and error.lacks_apis
     return RenderGap(
         str(error),
         Reason.OLD_ERROR,
         answer=APIS_ANSWER if lacks_apis else "",
-        is_error=isinstance(error, VersionNotFound) or not (may_fail or may_have_variables),
+        is_error=isinstance(error, VersionNotFound) or not may_succeed,
         lacks_apis=lacks_apis,
         error=error,
     )

@@ -22,7 +22,7 @@ from foretell.kubernetes.kustomize.overrides import apply_overrides
 from foretell.kubernetes.kustomize.owner_patches import OwnerPatches, find_owner_patches
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
+from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES, RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import Remote, parse_remote
 from foretell.kubernetes.sources.specs import (
@@ -230,6 +230,7 @@ def read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
     """Parse the kustomization of a folder. Raises AgentRejected if it has none."""
     file = reader.find_kustomization(folder)
     if file is None:
+        reader.reject_submodule(folder / KUSTOMIZATION_FILES[0])
         raise AgentRejected(
             f"{reader.relative_path(folder)} has no kustomization.yaml: check the path"
         )

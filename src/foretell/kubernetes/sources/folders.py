@@ -88,7 +88,7 @@ class RepositoryReader:
         if name in self._resolved:
             return path
         if not path.exists():
-            self._reject_submodule(path)
+            self.reject_submodule(path)
             raise self._describe_missing_path(self.relative_path(path))
         if not self._is_in_artifact(name, path):
             raise AgentRejected(
@@ -106,7 +106,7 @@ class RepositoryReader:
         error.is_ignored = any(is_ignored_by_git(Reads(self.root), path) for path in candidates)
         return error
 
-    def _reject_submodule(self, missing: Path) -> None:
+    def reject_submodule(self, missing: Path) -> None:
         """Raise NotRenderable if a path is in a submodule that the deployer checks out."""
         folder = next(parent for parent in missing.parents if parent.exists())
         has_submodules = self.artifact is None or self.artifact.settings.has_submodules
