@@ -44,8 +44,10 @@ async def plan_bump(shop: Shop, files: dict[str, str]) -> Run:
         {"repository": URL},
         {"apps": [{"sourceRef": OWN_SOURCE, "path": "base"}]},
         {"gitRepository": "flux-system"},
+        {"git": {"url": URL, "path": "./other"}, "apps": ["./base"]},
+        {"repo": URL.removeprefix("https://"), "path": "./base"},
     ],
-    ids=["URL and path", "URL", "source and path", "source"],
+    ids=["URL and path", "URL", "source and path", "source", "list", "no scheme"],
 )
 async def test_a_chart_that_may_deploy_the_file_is_unknown(
     shop: Shop, values: dict[str, Any]

@@ -55,7 +55,7 @@ class RepositoryNames:
             is_namespace = "namespace" in keys[-1].lower()
             return not is_namespace and any(map(_SOURCE_KEY.search, keys[-2:]))
 
-        url = parse_source_url(text) if ":" in text else None
+        url = parse_source_url(text if ":" in text else f"https://{text}") if "/" in text else None
         return url is not None and any(is_same_repository(url, own) for own in self.urls)
 
     @cached_property
@@ -141,7 +141,8 @@ def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
     directories = set()
     for keys, text in fields:
         # An absolute path is a URL's or a container's.
-        if not _PATH_KEY.search(keys[-1]) or not text or text.startswith("/"):
+        is_path = bool(text and _PATH_KEY.search(keys[-1])) or "/" in text
+        if not is_path or text.startswith("/"):
             continue
 
         name = posixpath.normpath(text.partition("*")[0] or ".")
