@@ -125,10 +125,12 @@ class Assumer:
     def _dismiss_other_repositories(self) -> None:
         """Remove the targets that only seem to read a changed file."""
         targets = _list_targets(self.reports)
-        paths = find_foreign_files(targets)
+        notes = find_foreign_files(targets)
+        paths = notes.keys()
         foreign = {rollup.target.id for rollup in targets if _is_only_unknown_for(rollup, paths)}
         self.reports = _remove_targets(self.reports, foreign)
-        self._settled |= paths
+        self._settled.update(paths)
+        self.files = tuple(_add_note(file, notes.get(file.path)) for file in self.files)
 
     def _accept_deployed(self, paths: Set[str]) -> None:
         """The inventory says where these files go, so it doesn't matter that an owner can't."""

@@ -13,10 +13,11 @@ from collections.abc import Sequence
 from foretell.model.result import SourceUse
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
+from foretell.report.sentences import reword_titles
 
 
-def find_foreign_files(targets: Sequence[TargetRollup]) -> set[str]:
-    """Return the changed files that are only in doubt because of such deployers.
+def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
+    """Return the changed files that are only in doubt because of such deployers, each with a note.
 
     A path counts only if its own deployer shows a change, so this never leads to "No changes".
     """
@@ -26,14 +27,21 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> set[str]:
             if use.owner and use.paths and rollup.has_changes and not use.obstacle:
                 own_paths.add(use.main_path)
 
-    foreign, doubtful = set[str](), set[str]()
-    for rollup in targets:
-        for use in rollup.uses:
-            if _has_unknown_repository(use) and use.main_path in own_paths:
-                foreign.update(use.files)
-            elif use.obstacle:
-                doubtful.update(use.files)
-    return foreign - doubtful
+    notes = {}
+    doubtful = set[str]()
+    for use in (use for rollup in targets for use in rollup.uses):
+        if _has_unknown_repository(use) and use.main_path in own_paths:
+            notes |= dict.fromkeys(use.files, _describe(use))
+        elif use.obstacle:
+            doubtful.update(use.files)
+    return {path: note for path, note in notes.items() if path not in doubtful}
+
+
+def _describe(use: SourceUse) -> str:
+    return (
+        f"the plan assumes that {reword_titles(use.owner)} reads `{use.main_path}` from another "
+        "repository. If it reads this one, list its source in `discovery.repoAliases`"
+    )
 
 
 def _has_unknown_repository(use: SourceUse) -> bool:

@@ -50,8 +50,7 @@ async def test_only_the_own_deployer_of_a_path_changes(
     result = await shop.plan_pull_request(shop.propose(files, {path: SCALED}), "--no-validate")
 
     assert [change["namespace"] for change in result.changes] == ["shop"]
-    assert result.risk == "review"
-    assert "warehouse" not in result.comment
+    assert "from another repository" in result.comment
 
 
 async def test_a_mirror_of_the_same_name_is_not_dismissed(shop: Shop) -> None:
