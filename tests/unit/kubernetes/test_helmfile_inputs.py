@@ -56,6 +56,7 @@ ROOT_FILES = {
         ("bases:\n- config/base.yaml", True),
         ("bases: [config/templates/base.yaml]", True),
         ('a: {{ tpl (readFile "config/release.tpl") . }}', True),
+        ("releases: [{values: ['do[a-z]s/a.yaml']}]", True),
         ("releases: [{chart: .}]", True),
         ("releases: [{chart: ./docs}]", True),
         ("releases: [{values: [docs/a.yaml]}]", True),

@@ -84,7 +84,7 @@ class _NamedPaths:
 
     def _may_exist(self, pattern: str) -> bool:
         first_name = posixpath.normpath(pattern).partition("/")[0]
-        return any(name.startswith(first_name.rstrip("{$*%?")) for name in self._top_names)
+        return any(name.startswith(first_name.rstrip("{$*%?[")) for name in self._top_names)
 
 
 def _add_reachable_files(

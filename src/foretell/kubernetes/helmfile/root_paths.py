@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator
 
 WHOLE_REPOSITORY = "."
-_PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?>\./)?+([\w.][\w./@+-]*+)([{$*%?]?)")
+_PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?>\./)?+([\w.][\w./@+-]*+)([{$*%?\[]?)")
 """Matches a word, and the start of a variable or a wildcard that continues it."""
 _READ_CALL = re.compile(r"""\b(?:readFile|readDir\w*+|isFile|isDir)\b *+("[^"]*+")?""")
 _EXEC_CALL = re.compile(r"\{\{[^{}]{0,200}?\b(?:exec|envExec) ")
