@@ -106,8 +106,10 @@ async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: s
         ({"k8s/kustomization.yaml": "resources: [../images/base]"}, True),
         ({"stacks/db/main.tf": 'module "a" { source = "../../images//db" }'}, True),
         ({"live/terragrunt.hcl": 'terraform { source = "${get_repo_root()}/images" }'}, True),
+        ({"argocd/values.yaml": "directories: [{path: im*/deploy}]"}, True),
+        ({".github/workflows/a.yml": "run: helm upgrade web ./images/chart"}, True),
     ],
-    ids=["pictures", "kustomization", "Terraform", "Terragrunt"],
+    ids=["pictures", "kustomization", "Terraform", "Terragrunt", "wildcard", "workflow"],
 )
 async def test_a_submodule_is_not_covered_only_if_something_refers_to_it(
     shop: Shop, files: dict[str, str], is_warned: bool

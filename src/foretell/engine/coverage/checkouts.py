@@ -5,6 +5,7 @@ import posixpath
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AgentRejected
@@ -12,9 +13,9 @@ from foretell.system.tree import list_entries, safe_join
 
 _MAX_BYTES = 256 * 1024
 _REFERRING_FILE = re.compile(
-    r"(?!\.|docs?/).*\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue)"
+    r"(?!docs?/).*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue|sh)|Makefile)"
 )
-_PATH_WORD = re.compile(r"(?<![\w./-])[\w./-]++(?!:)")
+_PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
 
 
@@ -48,22 +49,32 @@ class ComparedCheckouts:
         return any(os.path.isdir(folder) and not os.listdir(folder) for folder in folders)
 
     def is_referenced(self, path: str) -> bool:
-        name = posixpath.basename(path)
-        for file in filter(_REFERRING_FILE.fullmatch, list_entries(self._head, "")):
-            text = _read_start(self._head, file)
-            if name in text and _names_path(text, posixpath.dirname(file), path):
+        for file in list_entries(self._head, ""):
+            if os.path.islink(self._head / file):
+                words = [os.readlink(self._head / file)]
+            elif _REFERRING_FILE.fullmatch(file):
+                words = _PATH_WORD.findall(_read_start(self._head, file))
+            else:
+                continue
+
+            directory = posixpath.dirname(file)
+            if any(_leads_into(word, directory, path) for word in set(words)):
                 return True
         return False
 
 
-def _names_path(text: str, directory: str, path: str) -> bool:
-    """Return whether a word leads to the path, from the file's directory or from the root."""
-    for word in _PATH_WORD.findall(text):
-        # Strip the slash that remains from `file://` or `${path.module}/`.
-        relative = word.lstrip("/")
-        for candidate in (relative, posixpath.join(directory, relative)):
-            if f"{posixpath.normpath(candidate)}/".startswith(f"{path}/"):
-                return True
+def _leads_into(word: str, directory: str, path: str) -> bool:
+    """Return whether a word names the path or a part of it, from a directory or from the root."""
+    # Strip the slash that remains from `file://` or `${path.module}/`.
+    relative = word.lstrip("/")
+    if relative.startswith("*"):
+        return False  # more likely a rule of RBAC, a host name or a filter
+
+    names = path.split("/")
+    for candidate in (relative, posixpath.join(directory, relative)):
+        patterns = posixpath.normpath(candidate).split("/")
+        if len(patterns) >= len(names) and all(map(fnmatchcase, names, patterns)):
+            return True
     return False
 
 

@@ -23,7 +23,7 @@ class ComparedFiles(Protocol):
         """Return whether a changed path is a git submodule in either revision."""
 
     def is_referenced(self, path: str) -> bool:
-        """Return whether a manifest or infrastructure code names a directory or a path in it."""
+        """Return whether a manifest, a script, a link or infrastructure code names a directory."""
 
     def name_renderer(self, file_name: str) -> str:
         """Return the name of the renderer that such a file is written for, or ""."""
