@@ -74,3 +74,35 @@ async def test_other_sops_recipients_need_review(
 
     assert result.risk == ("review" if note else "none")
     assert note is None or note in result.comment
+
+
+def encrypt_for_vault(*names: str) -> str:
+    keys = "".join(
+        f"  - vault_url: https://a.test\n    name: {name}\n    version: a\n" for name in names
+    )
+    return encrypt_for().partition("sops:")[0] + f"sops:\n  azure_kv:\n{keys}"
+
+
+LONG_COMMENT = "#" + "a" * 300_000 + "\n"
+
+
+@pytest.mark.parametrize(
+    ("old", "new_path", "new"),
+    [
+        (encrypt_for_vault("kim", "cluster"), "db/secret.yaml", encrypt_for_vault("kim")),
+        (encrypt_for("kim", "cluster"), "db/secret.sops.yaml", encrypt_for("kim")),
+        (
+            encrypt_for("kim", "cluster").replace("sops:", LONG_COMMENT + "sops:"),
+            "db/secret.yaml",
+            encrypt_for("kim").replace("sops:", LONG_COMMENT + "sops:"),
+        ),
+    ],
+    ids=["Azure", "renamed", "large"],
+)
+async def test_a_removed_recipient_is_found(shop: Shop, old: str, new_path: str, new: str) -> None:
+    files = deploy("db", decryption={"provider": "sops"}) | {"db/secret.yaml": old}
+
+    branches = shop.propose(files, {"db/secret.yaml": None, new_path: new})
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert "can still decrypt" in result.comment

@@ -2,7 +2,7 @@
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -19,7 +19,7 @@ from foretell.engine.coverage.inputs import (
     describe_image_automation,
     may_have_objects,
 )
-from foretell.engine.coverage.sops import describe_recipient_change
+from foretell.engine.coverage.sops import describe_recipient_change, find_ciphertext
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, Coverage
@@ -138,9 +138,27 @@ class FileAccounting:
 
     def account_for(self, paths: Collection[str]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed path, sorted."""
-        return tuple(map(self._account_for_file, sorted(paths)))
+        encrypted_texts = {}
+        for path in paths:
+            old_text, _ = self._files.read(path)
+            if ciphertext := find_ciphertext(old_text):
+                encrypted_texts[ciphertext] = old_text
+        return tuple(self._account_for_file(path, encrypted_texts) for path in sorted(paths))
 
-    def _account_for_file(self, path: str) -> ChangedFile:
+    def _describe_hidden_change(self, path: str, encrypted_texts: Mapping[str, str]) -> str:
+        """Return a note on a change that no object shows, or "".
+
+        Args:
+            encrypted_texts: The base's changed SOPS files by their ciphertext, to follow renames.
+        """
+        old_text, new_text = self._files.read(path)
+        if not old_text:
+            old_text = encrypted_texts.get(find_ciphertext(new_text) or "", "")
+
+        note = describe_image_automation(path, self._files)
+        return note or describe_recipient_change(old_text, new_text)
+
+    def _account_for_file(self, path: str, encrypted_texts: Mapping[str, str]) -> ChangedFile:
         input_type = classify_file(path, self._files)
         readers = [item for item in self._readers_by_path[path] if item.uses(input_type)]
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
@@ -157,8 +175,7 @@ class FileAccounting:
         if targets := _list_planned_targets(readers):
             is_only = _is_for_kubernetes(input_type) and not self._is_configuration(path)
             is_only = is_only and not changes_a_program(path, self._files)
-            note = describe_image_automation(path, self._files)
-            note = note or describe_recipient_change(*self._files.read(path))
+            note = self._describe_hidden_change(path, encrypted_texts)
             return ChangedFile(
                 path, Coverage.PLANNED, targets, note, charts, is_only_input=is_only and not note
             )

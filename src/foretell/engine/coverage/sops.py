@@ -15,11 +15,29 @@ _RECIPIENT = re.compile(
     re.VERBOSE,
 )
 """Matches the fields that identify an age, PGP or KMS key, in YAML, JSON, INI and dotenv files."""
+_AZURE_KEY = re.compile(
+    r"""vault_url[^\n]{0,300}+((?>\s{1,40}+["']?(?:name|version)\b[^\n]*+)++)"""
+)
+"""The keys of one Azure vault differ only in fields that have common names."""
+_CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,[^\]\n]{0,400}+")
+
+
+def find_ciphertext(text: str) -> str | None:
+    """Return the start of the first encrypted value. It identifies a file that is renamed."""
+    match = _CIPHERTEXT.search(text)
+    return match[0] if match else None
 
 
 def describe_recipient_change(old_text: str, new_text: str) -> str:
     """Return a note if two versions of a file are encrypted for different keys, or else ""."""
-    old, new = _find_recipients(old_text), _find_recipients(new_text)
+    if not (find_ciphertext(old_text) and find_ciphertext(new_text)):
+        return ""
+
+    old = _find_recipients(old_text)
+    new = _find_recipients(new_text)
+    if not (old or new) and old_text == new_text:
+        # Only the start of a large file is read, and the keys are at its end.
+        return "its SOPS recipients may change: check that the cluster can still decrypt it"
     if not (old and new) or old == new:
         return ""
     if old <= new:
@@ -31,6 +49,8 @@ def _find_recipients(text: str) -> set[str]:
     metadata = _METADATA.search(text)
     if metadata is None:
         return set()
-    names = (name.strip() for name in _RECIPIENT.findall(text, metadata.start()))
+
+    fields = (*_RECIPIENT.findall(text, metadata.start()), *_AZURE_KEY.findall(text))
+    names = (" ".join(field.split()) for field in fields)
     # In a file with several documents, an encrypted value may have the name of such a field.
     return {name for name in names if not name.startswith("ENC[")}
