@@ -85,10 +85,13 @@ RESTRICTIONS = {
 }
 
 
-def make_mutation(field: str, **resources: list[str]) -> dict[str, str]:
+def make_mutation(
+    field: str, excluded: str = "kube-system", **resources: list[str]
+) -> dict[str, str]:
     rule = {
         "name": "defaults",
         "match": {"any": [{"resources": {"kinds": ["Pod"], **resources}}]},
+        "exclude": {"any": [{"resources": {"namespaces": [excluded]}}]},
         "mutate": {"patchStrategicMerge": {"spec": {"containers": [{"(name)": "*", field: {}}]}}},
     }
     policy = write("kyverno.io/v1", "ClusterPolicy", {"name": "defaults"}, spec={"rules": [rule]})
@@ -102,8 +105,9 @@ def make_mutation(field: str, **resources: list[str]) -> dict[str, str]:
         ("resources", make_mutation("resources", namespaces=["sh*"]), "note"),
         ("securityContext", make_mutation("resources"), "fails"),
         ("securityContext", make_mutation("securityContext", namespaces=["other"]), "fails"),
+        ("securityContext", make_mutation("securityContext", excluded="shop"), "fails"),
     ],
-    ids=["Pod Security", "quota", "another field", "another namespace"],
+    ids=["Pod Security", "quota", "another field", "another namespace", "excluded"],
 )
 async def test_a_mutating_policy_may_repair_a_new_workload(
     shop: Shop, demanded: str, mutation: dict[str, str], severity: str
@@ -115,3 +119,19 @@ async def test_a_mutating_policy_may_repair_a_new_workload(
 
     assert list_refusals(result) == [severity]
     assert result.code == (3 if severity == "fails" else 0)
+
+
+async def test_a_mutating_policy_does_not_excuse_access_to_the_host(shop: Shop) -> None:
+    files = make_namespace("baseline") | make_mutation("securityContext") | {WEB_FILE: WEB}
+
+    result = await plan(shop, files, {WEB_FILE: WEB.replace("{cont", "{hostNetwork: true, cont")})
+
+    assert list_refusals(result) == ["fails"]
+
+
+async def test_an_image_update_of_repaired_pods_stays_routine(shop: Shop) -> None:
+    files = make_namespace("restricted") | make_mutation("securityContext") | {WEB_FILE: WEB}
+
+    result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
+
+    assert result.risk == "routine"

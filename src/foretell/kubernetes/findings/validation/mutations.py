@@ -7,7 +7,8 @@ Sources: Kyverno's docs, "Mutate Rules" and "Selecting Resources". Gatekeeper's 
 """
 
 import json
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
@@ -25,13 +26,11 @@ _OTHER_KINDS = (
     ("mutations.gatekeeper.sh", "ModifySet"),
     (POLICY_GROUP, "MutatingAdmissionPolicy"),
 )
-_REPAIRED_FIELDS = {
-    "PodSecurity": "securityContext",
-    "must specify": "resources",  # a quota
-    "usage per": "resources",  # a LimitRange
-    POLICY[1]: "",  # it can demand any field
-}
-"""For a word in a refusal: the field that a mutation must set to avoid it."""
+_HOST_ACCESS = re.compile(r"host namespaces|hostPath|hostPort|restricted volume types")
+"""Matches the violations of Pod Security that aren't about the `securityContext`."""
+_LACKS_RESOURCES = re.compile(r"must specify|usage per")
+"""Matches the refusals of a quota and of a LimitRange that requests or limits would avoid."""
+_COMMONLY_ADDED_FIELDS = ("securityContext", "resources", "labels", "annotations")
 
 
 def list_mutation_topics(item: ClusterObject, known: ClusterState) -> Iterator[Topic]:
@@ -49,39 +48,58 @@ def find_mutating_policy(
     cluster: ClusterState, item: ClusterObject, problem: FieldProblem
 ) -> ClusterObject | None:
     """Return a policy that may change the object or its pods, so that the problem disappears."""
-    text = f"{problem.reason} {problem.detail}"
-    field = next((field for word, field in _REPAIRED_FIELDS.items() if word in text), None)
-    if field is None:
-        return None
+    fields = _list_demanded_fields(cluster, problem)
 
     for policy in cluster.list_kind(*_KYVERNO_KINDS):
         is_namespaced = policy.identity.kind == "Policy"
         if is_namespaced and policy.identity.namespace != item.identity.namespace:
             continue
         for rule in get_maps(policy.value, "spec", "rules"):
-            mutation = get_map(rule, "mutate")
-            if mutation and _sets(mutation, field) and _may_match(get_map(rule, "match"), item):
+            if _mentions(rule.get("mutate"), fields) and _may_apply(rule, item):
                 return policy
 
     for policy in cluster.list_kind(*_OTHER_KINDS):
         spec = get_map(policy.value, "spec")
-        if _sets([spec.get(key) for key in ("mutations", "location", "parameters")], field):
+        if _mentions([spec.get(key) for key in ("mutations", "location", "parameters")], fields):
             return policy
     return None
 
 
-def _sets(mutation: Any, field: str) -> bool:
-    return field in json.dumps(mutation, default=str)
+def _list_demanded_fields(cluster: ClusterState, problem: FieldProblem) -> list[str]:
+    """Return the fields of which a mutation must set one, to avoid a refusal."""
+    text = f"{problem.reason} {problem.detail}"
+    if "PodSecurity" in text:
+        return [] if _HOST_ACCESS.search(text) else ["securityContext"]
+    if POLICY[1] not in text:
+        return ["resources"] if _LACKS_RESOURCES.search(text) else []
+
+    policies = [item for item in cluster.list_kind(POLICY) if item.identity.name in text]
+    specs = [get_map(policy.value, "spec") for policy in policies]
+    code = [spec.get(key) for spec in specs for key in ("validations", "variables")]
+    return [field for field in _COMMONLY_ADDED_FIELDS if _mentions(code, [field])]
 
 
-def _may_match(match: dict[str, Any], item: ClusterObject) -> bool:
-    """Only kinds and namespaces are evaluated. Any other condition may be true."""
+def _mentions(value: Any, fields: Sequence[str]) -> bool:
+    text = json.dumps(value, default=str)
+    return any(field in text for field in fields)
+
+
+def _may_apply(rule: dict[str, Any], item: ClusterObject) -> bool:
+    """Only kinds and namespaces are evaluated. Any other condition is assumed to let it apply."""
+    for entry in find_maps(rule.get("exclude")):
+        resources = get_map(entry, "resources")
+        is_certain = entry.keys() == {"resources"} and resources.keys() <= {"kinds", "namespaces"}
+        if resources and is_certain and _selects(resources, item):
+            return False
+
+    selections = (get_map(entry, "resources") for entry in find_maps(rule.get("match")))
+    return any(resources and _selects(resources, item) for resources in selections)
+
+
+def _selects(resources: dict[str, Any], item: ClusterObject) -> bool:
     own_kinds = [item.identity.kind, "Pod"] if item.pod else [item.identity.kind]
-    for resources in (get_map(entry, "resources") for entry in find_maps(match)):
-        kinds = [kind.rpartition("/")[2] for kind in find_strings(resources.get("kinds"))]
-        namespaces = list(find_strings(resources.get("namespaces"))) or ["*"]
+    kinds = [kind.rpartition("/")[2] for kind in find_strings(resources.get("kinds"))] or ["*"]
+    namespaces = list(find_strings(resources.get("namespaces"))) or ["*"]
 
-        has_kind = any(matches_glob(own, kind) for own in own_kinds for kind in kinds)
-        if has_kind and any(matches_glob(item.identity.namespace, name) for name in namespaces):
-            return True
-    return False
+    has_kind = any(matches_glob(own, kind) for own in own_kinds for kind in kinds)
+    return has_kind and any(matches_glob(item.identity.namespace, name) for name in namespaces)

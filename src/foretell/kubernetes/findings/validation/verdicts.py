@@ -183,7 +183,9 @@ class _Judge:
             elif any(text in problem.reason for text in _POLICY_ERRORS):
                 gap = "the parameters of an admission policy aren't in the manifests"
             elif self._is_old(refusal, candidate):
-                if problem.is_in_pod and _replaces_pods(candidate):
+                # The pods run today, so a policy that may repair them most likely does.
+                is_repaired = find_mutating_policy(self.cluster.after, item, problem)
+                if problem.is_in_pod and _replaces_pods(candidate) and not is_repaired:
                     findings.append(self._report(refusal, candidate, _ALREADY_REFUSED))
             elif not self._is_chance(refusal):
                 doubt = self._find_doubt(refusal, candidate)
