@@ -219,9 +219,10 @@ def _look_up_role_holders(update: ObjectUpdate) -> Iterable[Topic]:
 
 
 def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[Topic]:
-    """A repository's Secret can add its URL to a project."""
+    """A repository's Secret, or a global project, can add a URL to a project."""
     if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
         yield Topic(("argocd.argoproj.io/secret-type", "repository", "project"))
+        yield Topic(("globalProjects",))
 
 
 def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[Topic]:

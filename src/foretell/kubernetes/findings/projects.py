@@ -31,6 +31,7 @@ from foretell.text.patterns import matches_glob
 APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
 _PERMISSION_FIELDS = ("destinations", "sourceRepos")
 _SECRET_TYPE_LABEL = "argocd.argoproj.io/secret-type"
+_SECRET_GENERATORS = (("external-secrets.io", "ExternalSecret"), ("bitnami.com", "SealedSecret"))
 
 
 def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
@@ -45,11 +46,28 @@ def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
             yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
 
 
-def find_unpermitted_sources(state: ClusterState) -> Iterator[RawFinding]:
+def check_project_sources(cluster: Transition) -> Iterator[RawFinding]:
     """Find Applications whose project doesn't permit the repository of one of their sources."""
+    # If the project's Applications use such a repository today, something else permits it.
+    in_use = {(project, url) for _, _, project, url in _list_unpermitted_sources(cluster.before)}
+
+    for item, path, project, url in _list_unpermitted_sources(cluster.after):
+        if (project, url) not in in_use:
+            message = f"{project} doesn't permit the repository `{url}` of {item}"
+            yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+
+
+def _list_unpermitted_sources(
+    state: ClusterState,
+) -> Iterator[tuple[ClusterObject, FieldPath, ClusterObject, str]]:
+    """Yield an Application, the path of a URL in it, its project, and that URL."""
+    settings = state.list_kind(("", "ConfigMap"))
+    if any(get_field(item.value, "data", "globalProjects") for item in settings):
+        return  # a project may inherit more repositories
+
     for item in state.list_kind(APPLICATION):
         project = _find_project(state, item)
-        # Without the list, the project most likely inherits one from a global project.
+        # Without the list, the project most likely inherits one.
         if project is None or "sourceRepos" not in get_map(project.value, "spec"):
             continue
 
@@ -58,8 +76,7 @@ def find_unpermitted_sources(state: ClusterState) -> Iterator[RawFinding]:
         for path in _list_url_paths(item):
             url = get_at(item.value, path)
             if isinstance(url, str) and not _permits_repository(url, patterns):
-                message = f"{project} doesn't permit the repository `{url}` of {item}"
-                yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+                yield item, path, project, url
 
 
 def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
@@ -70,6 +87,11 @@ def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
 
 def _list_scoped_repositories(state: ClusterState, project: ClusterObject) -> Iterator[str]:
     """Yield the URLs that a project gets from repository Secrets which name it."""
+    for generator in state.list_kind(*_SECRET_GENERATORS):
+        text = str(generator.value.get("spec"))
+        if _SECRET_TYPE_LABEL in text and "project" in text:
+            yield "*"  # its values aren't in git
+
     for secret in state.list_kind(("", "Secret")):
         if secret.selectable_labels.get(_SECRET_TYPE_LABEL) != "repository":
             continue

@@ -90,7 +90,7 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(_only_new(gateways.find_unadmitted_routes), lookups.ROUTES),
     CheckEntry(_needs_all_neighbors(_only_new(gateways.find_missing_grants)), lookups.ROUTES),
     CheckEntry(_only_new(projects.find_unpermitted_applications), lookups.PROJECTS),
-    CheckEntry(_only_new(projects.find_unpermitted_sources), lookups.PROJECTS),
+    CheckEntry(projects.check_project_sources, lookups.PROJECTS),
     CheckEntry(projects.check_project_objects, lookups.NOTHING),
     CheckEntry(selectors.check_service_selectors, lookups.SELECTORS),
     CheckEntry(_needs_all_neighbors(selectors.check_new_services), lookups.NOTHING),

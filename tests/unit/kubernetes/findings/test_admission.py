@@ -127,3 +127,22 @@ def test_a_forbidden_source_does_not_show_its_password() -> None:
     (finding,) = find([team], [team, added])
 
     assert "canary-Zq81" not in finding.message
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        make("v1/ConfigMap", "argocd-cm", data={"globalProjects": "- projectName: all"}),
+        make(
+            "external-secrets.io/v1/ExternalSecret",
+            "a",
+            spec={"labels": {"argocd.argoproj.io/secret-type": "repository"}, "project": "team"},
+        ),
+    ],
+    ids=["global project", "ExternalSecret"],
+)
+def test_a_project_may_get_repositories_that_git_lacks(other: KubeObject) -> None:
+    known = [project("app", sourceRepos=["https://old.test"]), other]
+    before, after = (application(source={"repoURL": url}) for url in ("https://old.test", SHOP_URL))
+
+    assert not find([*known, before], [*known, after])
