@@ -28,7 +28,7 @@ from foretell.discovery.names import (
     read_names,
     shorten,
 )
-from foretell.discovery.overlays import read_overlay_names
+from foretell.discovery.overlays import is_base_of_other_environment, read_overlay_names
 from foretell.discovery.proposals import LineProposer
 from foretell.discovery.questions import Question
 from foretell.discovery.roots import Roots, list_installable_charts
@@ -493,12 +493,13 @@ def _mark_ownerless(
         is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included
         return not (is_listed or target.is_declared or graph.list_objects(target.path))
 
+    def is_switched_off(path: str) -> bool:
+        if is_base_of_other_environment(graph, path):
+            return False  # the deployer that reaches it belongs to the other environment
+        return not all(map(files.has_changed, graph.find_owners(path)))
+
     marked = (replace(target, lacks_owner=lacks_owner(target)) for target in targets)
-    return [
-        target
-        for target in marked
-        if not target.lacks_owner or all(map(files.has_changed, graph.find_owners(target.path)))
-    ]
+    return [item for item in marked if not (item.lacks_owner and is_switched_off(item.path))]
 
 
 def _ask_about_removed(
