@@ -280,3 +280,13 @@ async def test_an_edit_of_what_a_value_selects_is_unknown(
 
     assert result.risk == "unknown"
     assert "```yaml" not in result.comment
+
+
+async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: Shop) -> None:
+    template = CONFIG_MAP + "  a: {{ range .Values.db.hosts }}{{ $.Values.port }}{{ end }}"
+    branches = shop.propose(workflow("db.hosts", "port"), CHART | {TEMPLATE: template})
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert (result.code, result.risk) == (0, "unknown")
+    assert "fails with a placeholder for db.hosts" in result.comment

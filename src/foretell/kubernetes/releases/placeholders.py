@@ -97,17 +97,21 @@ class _PlaceholderSearch:
                 self._add(MissingValue(path, ValueOrigin.CI), "the other revision needs it")
 
         previous_message = None
+        previous_paths: list[ValuePath] = []
         while True:
             try:
                 output = await self._context.run_helm(self._make_inputs(self._gaps))
             except ChartError as error:
-                # An error that stays the same with the last placeholders has another cause.
-                is_unrelated = error.message == previous_message and not error.failure.is_refusal
-                if is_unrelated or self._context.base is None:
+                if self._context.base is None:
                     raise
-                if not await self._add_missing_values(error):
-                    return await self._explain_failure(error)
+                if error.message == previous_message and not error.failure.is_refusal:
+                    # The last placeholders haven't changed the error, so they aren't its cause.
+                    return await self._explain_failure(error, previous_paths)
+
                 previous_message = error.message
+                previous_paths = list(self._gaps)
+                if not await self._add_missing_values(error):
+                    return await self._explain_failure(error, previous_paths)
             else:
                 return await self._remove_needless(output)
 
@@ -166,13 +170,13 @@ class _PlaceholderSearch:
                 del self._gaps[path]
         return ChartRender(self._make_inputs(self._gaps), output, tuple(self._gaps.values()))
 
-    async def _explain_failure(self, error: ChartError) -> ChartRender:
-        """Raise the error, unless a placeholder may have caused it."""
-        if not self._gaps:
+    async def _explain_failure(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
+        """Raise the error, unless the placeholder for one of these values may have caused it."""
+        if not paths:
             raise error
 
         suspects = await self._context.tools.isolation.run(
-            _find_suspects, self._inputs.chart, error.failure, list(self._gaps)
+            _find_suspects, self._inputs.chart, error.failure, paths
         )
         if not suspects:
             raise error
