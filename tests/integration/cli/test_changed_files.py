@@ -85,6 +85,10 @@ def test_a_submodule_counts_only_if_it_changes(capsys: pytest.CaptureFixture[str
     def point_to(digit: str) -> None:
         run_git(Path(), "update-index", "--add", "--cacheinfo", f"160000,{digit * 40},vendor")
 
+    Path("Makefile").write_text("deploy:\n\tkubectl apply -k vendor/web\n")
+    run_git(Path(), "add", "Makefile")
+    run_git(Path(), "commit", "-m", "Deploy the submodule")
+
     Path("vendor").mkdir()
     for digit in "12":
         point_to(digit)

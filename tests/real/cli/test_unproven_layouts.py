@@ -234,9 +234,9 @@ async def test_a_resource_that_ci_generates_does_not_block(shop: Shop) -> None:
 
 
 async def test_a_new_submodule_does_not_block(shop: Shop) -> None:
-    edits = {"deploy/production/kustomization.yaml": "resources: [../base, ../../shared]"}
+    edits = {"deploy/production/kustomization.yaml": "resources: [../base, ../../common]"}
     branches = shop.propose(BASE | overlay("production", "base", 6), edits)
-    branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},shared")
+    branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},common")
     branches.git("commit", "--message", "Add a submodule")
 
     result = await shop.plan_on_laptop("--no-validate")
