@@ -27,6 +27,9 @@ from foretell.text.yaml import load_documents
 _PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
 _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
+_VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")
+_SOURCE_NAME = re.compile(rb"""(?i)(?:name|repo\w{0,9}|source\w{0,9})["']?: *+["']?([\w.-]++)""")
+_NO_MATCH = "(?!)"
 _MAX_FILE_BYTES = 1024**2
 
 _Field = tuple[tuple[str, ...], str]
@@ -59,19 +62,31 @@ class RepositoryNames:
         return url is not None and any(is_same_repository(url, own) for own in self.urls)
 
     @cached_property
-    def pattern(self) -> re.Pattern[bytes]:
-        """Matches each text that may have such a field, without parsing it."""
-        names = "|".join(map(re.escape, sorted(self.git_repositories)))
-        alternatives = [rf"""(?:name|repo\w{{0,9}}|source\w{{0,9}})["']?: *["']?(?:{names})"""]
+    def url_pattern(self) -> re.Pattern[bytes]:
+        """Matches each text that may have one of the URLs, without parsing it."""
+        alternatives = []
         for url in filter(None, map(parse_source_url, self.urls)):
             name = re.escape(posixpath.basename(url.repository))
-            alternatives.append(rf"{re.escape(url.host)}[:/][\w./:~-]{{0,200}}?\b{name}")
-        return re.compile(rf"(?i)(?:{'|'.join(alternatives)})(?![\w-])".encode())
+            alternatives.append(rf"{re.escape(url.host)}[:/][\w./:~-]{{0,200}}?\b{name}(?![\w-])")
+        return re.compile(f"(?i){'|'.join(alternatives) or _NO_MATCH}".encode())
 
 
 def may_have_deploying_chart(repository: RepositoryNames, source: Vocabulary) -> bool:
     """Return whether a source may have a HelmRelease whose values name the repository."""
-    return source.mentions("HelmRelease") and source.has_match(repository.pattern)
+    if not source.mentions("HelmRelease"):
+        return False
+    if source.has_match(repository.url_pattern):
+        return True
+    return not source.extract(_find_names_in_values).isdisjoint(repository.git_repositories)
+
+
+def _find_names_in_values(text: bytes) -> frozenset[str]:
+    """Return the possible names of sources in inline values. A release's own source comes first."""
+    names = set[bytes]()
+    for document in text.split(b"\n---"):
+        if values := _VALUES_KEY.search(document):
+            names.update(_SOURCE_NAME.findall(document, values.end()))
+    return frozenset(name.decode() for name in names)
 
 
 def find_deploying_charts(
@@ -103,7 +118,8 @@ def _may_be_values(path: str) -> bool:
 
 def _names_repository(root: Path, path: str, repository: RepositoryNames) -> bool:
     content = read_input(root, path)
-    if not repository.pattern.search(content):
+    has_name = any(name.encode() in content for name in repository.git_repositories)
+    if not (has_name or repository.url_pattern.search(content)):
         return False
     return any(repository.is_in_field(*field) for field in _list_fields(_parse_values(content)))
 
