@@ -161,7 +161,7 @@ def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
     title = pair.source.title
     gaps = list_own_gaps(pair.before, pair.after)
     if is_repaired(pair):
-        error = next(gap.message for gap in gaps if gap.is_error and not gap.has_placeholder)
+        error = next(gap.message for gap in gaps if gap.is_failure)
         yield Doubt(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
         return
     for gap in gaps:

@@ -59,7 +59,7 @@ def is_repaired(pair: SourcePair) -> bool:
     for gap in list_own_gaps(pair.before, pair.after):
         if gap.has_placeholder:
             continue
-        if gap.is_error:
+        if gap.is_failure:
             has_failed = True
         elif gap.lacks_objects:
             return False  # only Foretell can't render these objects, so they may be deployed

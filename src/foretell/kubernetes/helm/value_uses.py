@@ -107,8 +107,12 @@ class ChartTemplates:
 
     def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that can affect other lines of a template than those that read them."""
-        uses = self._find_all_uses(self._expand(name), name, paths)
-        return {path for use in uses if use.passes_on for path in use.paths}
+        code = self._expand(name)
+        # A value that is printed on a line of its own is a part of the YAML's structure.
+        lines = {line.strip().removesuffix(b"}}") for line in code.splitlines()}
+
+        uses = self._find_all_uses(code, name, paths)
+        return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
 
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the direct uses, and the conditions that get a value as a helper's output."""

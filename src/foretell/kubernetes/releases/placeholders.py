@@ -182,10 +182,14 @@ class _PlaceholderSearch:
             raise error
 
         names = join_names([".".join(path) for path in suspects])
+        first = self._gaps[suspects[0]]
+        # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
+        cause = f"Without it: {first.message}" if first.is_error else f"With it: {error.message}"
         failure = RenderGap(
-            f"the chart fails with a placeholder for {names}: {error.message}. To plan it, set "
-            "that value in the inventory",
+            f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
+            "in the inventory",
             Reason.HIDDEN_VALUE,
+            lacks_unset_value=first.is_error,
         )
         return ChartRender(self._make_inputs(self._gaps), None, (*self._gaps.values(), failure))
 

@@ -99,6 +99,8 @@ class RenderGap:
     """What isn't in git, such as "the value image.tag"."""
     missing_value: MissingValue | None = None
     """Set if the missing input is a Helm value."""
+    lacks_unset_value: bool = False
+    """Whether a chart fails even with a placeholder, for a value that no CI command sets."""
     has_placeholder: bool = False
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
     hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
@@ -110,6 +112,11 @@ class RenderGap:
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the gap of a source that may be valid."""
         return cls(error.message, error.doubt, answer=error.answer)
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the source can't be deployed from what is in git, not even with placeholders."""
+        return (self.is_error and not self.has_placeholder) or self.lacks_unset_value
 
     @property
     def omits_values(self) -> bool:
