@@ -14,7 +14,6 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +28,7 @@ _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
 _VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")
 _SOURCE_NAME = re.compile(rb"""(?i)(?:name|repo\w{0,9}|source\w{0,9})["']?: *+["']?([\w.-]++)""")
-_NO_MATCH = "(?!)"
+_WORD = re.compile(rb"[\w.:/@~-]++")
 _MAX_FILE_BYTES = 1024**2
 
 _Field = tuple[tuple[str, ...], str]
@@ -44,7 +43,7 @@ class ChartValues:
     files: frozenset[str]
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class RepositoryNames:
     """How values can refer to the planned repository: by a URL, or by a Flux GitRepository."""
 
@@ -58,34 +57,41 @@ class RepositoryNames:
             is_namespace = "namespace" in keys[-1].lower()
             return not is_namespace and any(map(_SOURCE_KEY.search, keys[-2:]))
 
-        url = parse_source_url(text if ":" in text else f"https://{text}") if "/" in text else None
+        return self.is_url(text)
+
+    def is_url(self, text: str) -> bool:
+        """Return whether a text is one of the URLs, with any scheme or without one."""
+        if "/" not in text:
+            return False
+        url = parse_source_url(text if ":" in text else f"https://{text}")
         return url is not None and any(is_same_repository(url, own) for own in self.urls)
 
-    @cached_property
-    def url_pattern(self) -> re.Pattern[bytes]:
-        """Matches each text that may have one of the URLs, without parsing it."""
-        alternatives = []
-        for url in filter(None, map(parse_source_url, self.urls)):
-            name = re.escape(posixpath.basename(url.repository))
-            alternatives.append(rf"{re.escape(url.host)}[:/][\w./:~-]{{0,200}}?\b{name}(?![\w-])")
-        return re.compile(f"(?i){'|'.join(alternatives) or _NO_MATCH}".encode())
+    def may_be_in(self, content: bytes) -> bool:
+        """Return whether a text may have such a field, without parsing it."""
+        urls = filter(None, map(parse_source_url, self.urls))
+        names = (*self.git_repositories, *(posixpath.basename(url.repository) for url in urls))
+        text = content.decode(errors="replace").lower()
+        return any(name.lower() in text for name in names)
 
 
 def may_have_deploying_chart(repository: RepositoryNames, source: Vocabulary) -> bool:
     """Return whether a source may have a HelmRelease whose values name the repository."""
     if not source.mentions("HelmRelease"):
         return False
-    if source.has_match(repository.url_pattern):
-        return True
-    return not source.extract(_find_names_in_values).isdisjoint(repository.git_repositories)
+    names = source.extract(_find_names_in_values)
+    return any(name in repository.git_repositories or repository.is_url(name) for name in names)
 
 
 def _find_names_in_values(text: bytes) -> frozenset[str]:
-    """Return the possible names of sources in inline values. A release's own source comes first."""
+    """Return the possible URLs and names of sources in inline values.
+
+    The search starts at the key `values`, because a release names its own source before that.
+    """
     names = set[bytes]()
     for document in text.split(b"\n---"):
         if values := _VALUES_KEY.search(document):
             names.update(_SOURCE_NAME.findall(document, values.end()))
+            names.update(word for word in _WORD.findall(document, values.end()) if b"/" in word)
     return frozenset(name.decode() for name in names)
 
 
@@ -118,8 +124,7 @@ def _may_be_values(path: str) -> bool:
 
 def _names_repository(root: Path, path: str, repository: RepositoryNames) -> bool:
     content = read_input(root, path)
-    has_name = any(name.encode() in content for name in repository.git_repositories)
-    if not (has_name or repository.url_pattern.search(content)):
+    if not repository.may_be_in(content):
         return False
     return any(repository.is_in_field(*field) for field in _list_fields(_parse_values(content)))
 
