@@ -40,10 +40,10 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
     commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, "first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
-    assert "web    helm             base, harbor, summit" in capsys.readouterr().out
+    assert "web    helm             base, defaults, harbor, summit" in capsys.readouterr().out
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert ("2 other environments are unaffected" in report, "The guess is no" in report) == (
+    assert ("3 other environments are unaffected" in report, "The guess is no" in report) == (
         True,
         True,
     )

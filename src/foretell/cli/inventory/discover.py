@@ -103,7 +103,12 @@ def print_deployments(repository: DiscoveredRepository) -> None:
     """Print one line for each deployment, with its agent and its environments."""
     environments = defaultdict(set)
     for target in repository.targets:
-        environments[target.deployment, _name_agent(target, repository)].add(target.environment)
+        # The environment of a chart's defaults is only named after the repository.
+        is_guessed = target.is_beside_values_files and not target.is_declared
+        name = (
+            target.report_names.place if is_guessed and target.report_names else target.environment
+        )
+        environments[target.deployment, _name_agent(target, repository)].add(name)
     _print_columns(
         [
             (*key, join_names(sorted(names), _MAX_LISTED))
