@@ -235,8 +235,8 @@ async def test_a_new_error_comes_first_also_on_an_assumption(shop: Shop) -> None
     edit = {"tools/kustomization.yaml": "resources: [a.yaml, b.yaml]"}
     removal = {"clusters/prod/api.yaml": None}
     run = await shop.plan_pull_request(shop.propose(write_flux(APPS) | tools, {**edit, **removal}))
-    assert run.code == 0
-    assert "tools can't be rendered" in get_headline(run)
+    assert run.code == 3
+    assert "tools will fail" in get_headline(run)
     assert run.comment.index("b.yaml") < run.comment.index("deleted")
     assert "b.yaml" in "".join(run.comment.split("\n")[:8])
 

@@ -153,10 +153,10 @@ async def test_without_an_api_server_the_comment_says_so_openly(shop: Shop, monk
 
 
 @pytest.mark.parametrize(
-    ("path", "risk"), [("overlays/prod", "review"), ("prod", "review"), ("their/app", "none")]
+    ("path", "is_own"), [("overlays/prod", True), ("prod", True), ("their/app", False)]
 )
 async def test_an_artifact_may_be_built_from_this_repository(
-    shop: Shop, path: str, risk: str
+    shop: Shop, path: str, is_own: bool
 ) -> None:
     files = make_cluster("staging", "overlays/staging") | make_cluster("prod")
     name, url = "shop, namespace: flux-system", "oci://registry.invalid/shop"
@@ -170,7 +170,8 @@ async def test_an_artifact_may_be_built_from_this_repository(
         "overlays/staging/kustomization.yaml": f"resources: [../../base]\n{pin}",
     }
     run = await plan(shop, files, edit(files, "1.0.0", "1.0.1"))
-    assert run.risk == risk, run.comment
+    assert run.risk == "review", run.comment
+    assert ("in case you deploy it that way" not in run.comment) == is_own
 
 
 @pytest.mark.parametrize(

@@ -86,6 +86,6 @@ def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None
 
 def test_removed_chart_keeps_annotated_objects(render: Render) -> None:
     result = compare(render(), "")
-    assert (count_changes(result.changes).kept, result.deletes_everything) == (1, True)
+    assert (count_changes(result.changes).kept, result.deletes_everything) == (1, False)
     hooks = [change.name for change in result.changes if change.tags == ("hook: test",)]
     assert hooks == ["web-shop-test-connection"]
