@@ -51,13 +51,17 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
 
 
 def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
-    """Return whether an environment includes a kustomization that is named after another one."""
-    environment = read_names(path).environment
-    if environment != posixpath.basename(path) or path not in graph.layout.kustomizations:
+    """Return whether a kustomization such as `envs/prod` is included from `envs/staging`."""
+    parent, _, name = path.rpartition("/")
+    if read_names(path).environment != name or path not in graph.layout.kustomizations:
         return False
 
-    others = {read_names(reader).environment for reader in graph.list_readers(path)}
-    return bool(others - {environment, ""})
+    # Readers such as `clusters/prod` and `envs/prod-eu` belong to the same environment.
+    readers = graph.list_readers(path)
+    relative_paths = [posixpath.relpath(reader, parent or ".") for reader in readers if reader]
+    if any(other.startswith("..") or name in other for other in relative_paths):
+        return False
+    return any(read_names(other).environment for other in relative_paths)
 
 
 def _find_distinguishing_name(path: str, sibling: str) -> str | None:

@@ -79,7 +79,11 @@ def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
 def _start_sentence(text: str) -> str:
     """Capitalize the first word if it's ours, and not a name or a path."""
     word = text.partition(" ")[0]
-    return text.replace(word, word.capitalize(), 1) if word in ("the", "a", "it", "too") else text
+    return (
+        text.replace(word, word.capitalize(), 1)
+        if word in ("the", "a", "it", "no", "too")
+        else text
+    )
 
 
 def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:

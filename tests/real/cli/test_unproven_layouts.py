@@ -242,3 +242,17 @@ async def test_a_new_submodule_does_not_block(shop: Shop) -> None:
     result = await shop.plan_on_laptop("--no-validate")
 
     assert (result.code, result.risk) == (0, "unknown")
+
+
+async def test_an_overlay_that_a_cluster_includes_is_planned_once(shop: Shop) -> None:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    deployer = manifest("Kustomization", "apps", sourceRef=source, path="clusters/apps-staging")
+    files = BASE | overlay("staging", "base", 1)
+    files["clusters/staging/apps.yaml"] = deployer
+    files["clusters/apps-staging/kustomization.yaml"] = (
+        "namespace: shop\nresources: [../../deploy/staging]"
+    )
+
+    result = await plan(shop, files, overlay("staging", "base", 2))
+
+    assert [target["assumptions"] for target in result.targets] == [[]]
