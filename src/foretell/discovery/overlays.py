@@ -36,7 +36,7 @@ def _list_bases(layout: RepositoryLayout, path: str) -> Iterator[str]:
 def is_included_overlay(graph: SourceGraph, path: str) -> bool:
     """Return whether a kustomization looks like an environment that a sibling builds on."""
     layout = graph.layout
-    if path not in layout.kustomizations:
+    if path not in layout.kustomizations or _is_among_bases(path):
         return False
     if is_base_of_other_environment(graph, path):
         return True
@@ -53,7 +53,9 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
 def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     """Return whether a kustomization such as `envs/prod` is included from `envs/staging`."""
     parent, _, name = path.rpartition("/")
-    if read_names(path).environment != name or path not in graph.layout.kustomizations:
+    if path not in graph.layout.kustomizations or _is_among_bases(path):
+        return False
+    if read_names(path).environment != name:
         return False
 
     # Readers such as `clusters/prod` and `envs/prod-eu` belong to the same environment.
@@ -62,6 +64,11 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     if any(other.startswith("..") or name in other for other in relative_paths):
         return False
     return any(read_names(other).environment for other in relative_paths)
+
+
+def _is_among_bases(path: str) -> bool:
+    """Return whether a path is like `base/main`, whose name only resembles an environment's."""
+    return is_shared(posixpath.basename(posixpath.dirname(path)))
 
 
 def _find_distinguishing_name(path: str, sibling: str) -> str | None:

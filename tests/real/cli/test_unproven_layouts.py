@@ -256,3 +256,16 @@ async def test_an_overlay_that_a_cluster_includes_is_planned_once(shop: Shop) ->
     result = await plan(shop, files, overlay("staging", "base", 2))
 
     assert [target["assumptions"] for target in result.targets] == [[]]
+
+
+async def test_a_base_that_another_base_includes_is_no_target(shop: Shop) -> None:
+    files = {
+        "deploy/base/main/kustomization.yaml": "resources: [web.yaml]",
+        "deploy/base/main/web.yaml": DEPLOYMENT,
+        "deploy/base/local/kustomization.yaml": "resources: [../main]",
+        **overlay("production", "base/local", 6),
+    }
+
+    result = await plan(shop, files, {"deploy/base/main/web.yaml": DEPLOYMENT.replace(":1", ":2")})
+
+    assert len(result.targets) == 1
