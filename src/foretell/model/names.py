@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 _APPLICATION, _PLACE, _DECLARED = "foretell/application", "foretell/place", "foretell/declared"
+DEFAULTS_PLACE: Final = "defaults"
+"""The destination of a chart's defaults, if its values files have their own."""
 _COLLECTION: Final = re.compile(
     r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
     r"|bases?|overlays?|components?|templates?|resources|manifests|charts?|patches|deploy"

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 
-from foretell.model.names import is_collection
+from foretell.model.names import DEFAULTS_PLACE, is_collection
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and, shorten
@@ -202,7 +202,9 @@ class Places:
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
         """Return what to call the places of these targets."""
-        if all(self._names[x.target.id] == x.target.environment_name for x in targets):
+        if all(
+            self._names[x.target.id] in (x.target.environment_name, DEFAULTS_PLACE) for x in targets
+        ):
             return "cluster" if any(map(_is_part, targets)) else "environment"
         return "stack" if all(map(is_stack, targets)) else "cluster"
 
