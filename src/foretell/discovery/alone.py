@@ -48,11 +48,14 @@ class LoneSource:
     answer: str = ""
     kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
     can_be_listed: bool = True
+    new_path: str | None = None
+    """Set if the head has moved the source, so that both revisions get the same name."""
 
     @property
     def target(self) -> DiscoveredTarget:
         """The target to plan. Its path is its name, so it can't be mistaken for a real one."""
-        guess, path = self.guess, self.guess.path or "."
+        guess = self.guess
+        path = self.new_path or guess.path or "."
         tool = Tool.APP_OF_APPS if guess.tool is Tool.HELM else guess.tool
         environment = shorten(guess.environment or ASSUMED)
         return replace(

@@ -52,6 +52,7 @@ def find_unplanned_sources(
     sources: list[LoneSource] = []
     for file, file_uses in uses.items():
         sources += finder.list_sources(file, file_uses)
+    sources += finder.list_moved_sources(uses)
     return collect_sources(sources, settings, aliases)
 
 
@@ -74,6 +75,26 @@ class _SourceFinder:
         for path in sorted(self._graph.find_all_readers(file)):
             if self._is_candidate(path) and not self._is_established(path, deployed):
                 yield from self._list_renders(path, planned)
+
+    def list_moved_sources(self, uses: Mapping[str, Sequence[SourceUse]]) -> Iterator[LoneSource]:
+        """Yield both revisions of a kustomization, if exactly one is removed and one is added."""
+        deployed = {path for own in uses.values() for use in own if use.owner for path in use.paths}
+        readers = {path for file in uses for path in self._graph.find_all_readers(file)}
+
+        by_revision: tuple[list[DiscoveredTarget], ...] = ([], [])
+        for path in readers & self._layout.kustomizations.keys() - self._layout.components:
+            if is_skipped(f"{path}/") or self._is_established(path, deployed):
+                continue
+            guesses = list(build_targets_at(self._graph, path, self._settings))
+            if len(guesses) == 1:
+                by_revision[guesses[0].revision].append(guesses[0])
+
+        if all(len(guesses) == 1 for guesses in by_revision):
+            (old,), (new,) = by_revision
+            source = _make_source(new, make_answer(**declare_path(new.path, [])))
+            yield source
+            old_guess = replace(source.guess, path=old.path, revision=old.revision)
+            yield replace(source, guess=old_guess, new_path=new.path)
 
     def _is_candidate(self, path: str) -> bool:
         """Return whether both revisions have a kustomization or chart that can be rendered here."""

@@ -269,3 +269,14 @@ async def test_a_base_that_another_base_includes_is_no_target(shop: Shop) -> Non
     result = await plan(shop, files, {"deploy/base/main/web.yaml": DEPLOYMENT.replace(":1", ":2")})
 
     assert len(result.targets) == 1
+
+
+@pytest.mark.parametrize(("replicas", "risk"), [("2", "none"), ("0", "review")])
+async def test_a_base_is_rendered_although_it_moves(shop: Shop, replicas: str, risk: str) -> None:
+    moved = {path.replace("base", "live"): text for path, text in BASE.items()}
+    moved["deploy/live/web.yaml"] = DEPLOYMENT.replace("2", replicas)
+    edits = {**dict.fromkeys(BASE), **moved, **overlay("staging", "live", 1)}
+
+    result = await plan(shop, BASE | overlay("staging", "base", 1), edits)
+
+    assert result.risk == risk, result.comment
