@@ -27,7 +27,7 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
             if use.owner and use.paths and rollup.has_changes and not use.obstacle:
                 own_paths.add(use.main_path)
 
-    notes = {}
+    notes: dict[str, str] = {}
     doubtful = set[str]()
     for use in (use for rollup in targets for use in rollup.uses):
         if _has_unknown_repository(use) and use.main_path in own_paths:
