@@ -3,7 +3,7 @@
 Source: Argo CD's docs, "Projects".
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
 from foretell.kubernetes.diff.secret_values import decode_secret_value
@@ -75,12 +75,12 @@ def _list_unpermitted_sources(
         patterns += _list_scoped_repositories(state, project)
         for path in _list_url_paths(item):
             url = get_at(item.value, path)
-            if isinstance(url, str) and not _permits_repository(url, patterns):
+            if isinstance(url, str) and not _is_permitted(url, patterns, _matches_url):
                 yield item, path, project, url
 
 
 def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
-    """Argo CD ignores `source` if there are `sources`."""
+    """Return the paths of the `repoURL` fields. Argo CD ignores `source` if there are `sources`."""
     paths = list(find_by_pointer(application.value, "/spec/sources/*/repoURL"))
     return paths or [("spec", "source", "repoURL")]
 
@@ -101,17 +101,12 @@ def _list_scoped_repositories(state: ClusterState, project: ClusterObject) -> It
             yield url.decode(errors="replace")
 
 
-def _permits_repository(url: str, patterns: Sequence[str]) -> bool:
-    """Source: `IsSourcePermitted` in Argo CD's pkg/apis/application/v1alpha1."""
-    if is_unresolved(url) or any("{" in pattern for pattern in patterns):
-        return True
-    if denied := [pattern[1:] for pattern in patterns if pattern.startswith("!")]:
-        return not any(_matches_url(url, pattern) for pattern in denied)
-    return any(_matches_url(url, pattern) for pattern in patterns)
-
-
 def _matches_url(url: str, pattern: str) -> bool:
-    """Except as the whole pattern, `*` stops at a slash, and `**` doesn't."""
+    """Match a URL against an entry of `sourceRepos`.
+
+    The pattern `*` matches any URL. In a longer pattern, `*` stops at a slash, and `**` doesn't.
+    Source: `IsSourcePermitted` in Argo CD's pkg/apis/application/v1alpha1.
+    """
     url, pattern = _normalize_url(url), _normalize_url(pattern)
     may_span_names = pattern == "*" or "**" in pattern
     has_same_depth = url.count("/") == pattern.count("/")
@@ -202,10 +197,12 @@ def _permits_namespace(project: ClusterObject, application: ClusterObject, names
     return _is_permitted(namespace, patterns)
 
 
-def _is_permitted(text: str, patterns: Sequence[str]) -> bool:
+def _is_permitted(
+    text: str, patterns: Sequence[str], matches: Callable[[str, str], bool] = matches_glob
+) -> bool:
     """Match the globs of a project. `!` denies what follows it, and permits all else."""
     if is_unresolved(text) or any("{" in pattern for pattern in patterns):
         return True
     if denied := [pattern[1:] for pattern in patterns if pattern.startswith("!")]:
-        return not any(matches_glob(text, pattern) for pattern in denied)
-    return any(matches_glob(text, pattern) for pattern in patterns)
+        return not any(matches(text, pattern) for pattern in denied)
+    return any(matches(text, pattern) for pattern in patterns)
