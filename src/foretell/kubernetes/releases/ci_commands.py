@@ -93,12 +93,13 @@ def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str,
             # The command can run in any directory.
             name = posixpath.basename(pattern)
             paths = [path for path in files.files if fnmatchcase(posixpath.basename(path), name)]
-            if name == "*" or not paths or any(_has_key(files.read(path), key) for path in paths):
+            if name == "*" or not paths or any(sets_value(files.read(path), key) for path in paths):
                 return True
     return False
 
 
-def _has_key(text: str, key: tuple[str, ...]) -> bool:
+def sets_value(text: str | bytes, key: tuple[str, ...]) -> bool:
+    """Return whether a values file sets a key. Invalid YAML sets nothing."""
     with suppress(ForetellError):
         documents = load_documents(text, source="values")
         return any(get_field(document.value, *key) is not None for document in documents)
@@ -186,5 +187,5 @@ def _split_words(text: str) -> Iterator[str]:
 
 
 def _split_list(option: str, text: str) -> list[str]:
-    """A literal value can have commas, and what follows one must not be taken for a key."""
+    """Split an option's value at its commas, except for a literal, where they are plain text."""
     return [text] if option == "--set-literal" else re.split(r"(?<!\\),", text)

@@ -16,7 +16,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from foretell.errors import ForetellError
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.chart import Chart, read_loaded_files
 from foretell.kubernetes.helm.failures import TemplateFailure
@@ -24,7 +23,7 @@ from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.helm.render import ChartError, HelmInputs, HelmOutput, merge_values
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
-from foretell.kubernetes.releases.ci_commands import may_set_in_file
+from foretell.kubernetes.releases.ci_commands import may_set_in_file, sets_value
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
@@ -38,7 +37,6 @@ from foretell.kubernetes.sources.specs import (
 from foretell.reasons import Reason
 from foretell.text.nested import get_field
 from foretell.text.wording import join_names
-from foretell.text.yaml import load_documents
 
 _MAX_PLACEHOLDERS = 100
 _VALUE = re.compile(r"\.Values((?>\.\w++)++)")
@@ -296,12 +294,7 @@ def _find_nil_values(
 
 def _is_in_a_values_file(files: Mapping[str, bytes], path: ValuePath) -> bool:
     """Return whether a file in the chart's directory, such as an example, sets a value."""
-    for name in filter(is_data_file, files):
-        with suppress(ForetellError):
-            documents = load_documents(files[name], source=name)
-            if any(get_field(document.value, *path) is not None for document in documents):
-                return True
-    return False
+    return any(sets_value(files[name], path) for name in filter(is_data_file, files))
 
 
 def _list_references(text: str, template: str) -> list[ValuePath]:
