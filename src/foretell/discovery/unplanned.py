@@ -82,7 +82,8 @@ class _SourceFinder:
         readers = {path for file in uses for path in self._graph.find_all_readers(file)}
 
         by_revision: tuple[list[DiscoveredTarget], ...] = ([], [])
-        for path in readers & self._layout.kustomizations.keys() - self._layout.components:
+        kustomizations = self._layout.kustomizations.keys() - self._layout.components
+        for path in readers & kustomizations:
             if is_skipped(f"{path}/") or self._is_established(path, deployed):
                 continue
             guesses = list(build_targets_at(self._graph, path, self._settings))

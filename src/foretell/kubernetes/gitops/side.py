@@ -2,7 +2,7 @@
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -26,7 +26,7 @@ from foretell.kubernetes.sources.remotes import (
     parse_source_url,
 )
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RemoteChart, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RenderGap
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
 from foretell.text.nested import get_field
@@ -223,15 +223,10 @@ class WalkedSide:
             spec = node.source.spec
             if not (node.source.owner and isinstance(spec, DeploySpec)):
                 continue
-            if any(self._is_local_path(part.location, paths) for part in spec.sources):
-                return True
-        return False
-
-    def _is_local_path(self, location: GitPath | RemoteChart, paths: Container[str]) -> bool:
-        if not (isinstance(location, GitPath) and location.path in paths):
-            return False
-        with suppress(NotRenderable):
-            return self.context.is_in_planned_revision(location)
+            for location in (part.location for part in spec.sources):
+                is_named = isinstance(location, GitPath) and location.path in paths
+                if is_named and self.context.is_local(location):
+                    return True
         return False
 
     def define_as_this_repository(self, references: Iterable[FluxReference]) -> None:

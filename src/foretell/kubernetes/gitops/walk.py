@@ -282,26 +282,20 @@ class _Walk:
             references = set()
             for reference in {reference for reference, _ in missing}:
                 owners = [owner for other, owner in missing if other == reference]
-                if self._is_this_repository(side, reference, owners):
+                is_confirmed = reference.alias in side.context.config.repo_aliases
+                # Another repository with the same layout names paths that this one deploys itself.
+                is_foreign = not is_confirmed and side.deploys_path_of(owners)
+                seems_own = not is_foreign and side is self._sides[0] and side.has_paths_of(owners)
+                if is_confirmed or seems_own:
+                    self._own_repositories.add(reference)
+
+                is_assumed = self._context.assumes_sources and not is_foreign
+                if is_assumed or reference in self._own_repositories:
                     references.add(reference)
+
             side.define_as_this_repository(references)
             has_defined = has_defined or bool(references)
         return has_defined
-
-    def _is_this_repository(
-        self, side: WalkedSide, reference: FluxReference, owners: Sequence[RenderedObject]
-    ) -> bool:
-        if reference.alias in side.context.config.repo_aliases:
-            self._own_repositories.add(reference)
-        if reference in self._own_repositories:
-            return True
-
-        if side.deploys_path_of(owners):
-            return False  # most likely another repository with the same layout
-        if side is self._sides[0] and side.has_paths_of(owners):
-            self._own_repositories.add(reference)
-            return True
-        return self._context.assumes_sources
 
     async def _add_and_mark_affected(self, side: WalkedSide, nodes: Sequence[Node]) -> None:
         settings, finder = side.context.settings_key, self._finder

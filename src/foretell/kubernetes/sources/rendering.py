@@ -248,6 +248,13 @@ class RenderContext:
         included = tuple(f"{folder}/" for folder, _ in artifact.includes)
         return _forget_files(output, included if self.is_in_planned_revision(location) else ("",))
 
+    def is_local(self, location: Remote | RemoteChart) -> bool:
+        """Return whether a location is known to be in the planned revision."""
+        try:
+            return isinstance(location, GitPath) and self.is_in_planned_revision(location)
+        except NotRenderable:
+            return False
+
     def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
         """Return whether `origin` is in the repository and revision being planned.
 
@@ -424,10 +431,7 @@ class SourceInspector:
 
     def is_local(self, location: Remote) -> bool:
         """Return whether a path is in the planned revision."""
-        try:
-            return isinstance(location, GitPath) and self.context.is_in_planned_revision(location)
-        except NotRenderable:
-            return False
+        return self.context.is_local(location)
 
     def may_be_local(self, location: GitPath) -> bool:
         """Return whether a path is in the planned revision, or may get its files from there.
