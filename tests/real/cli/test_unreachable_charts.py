@@ -46,8 +46,9 @@ async def plan_bump(shop: Shop, files: dict[str, str]) -> Run:
         {"gitRepository": "flux-system"},
         {"git": {"url": URL, "path": "./other"}, "apps": ["./base"]},
         {"repo": URL.removeprefix("https://"), "path": "./base"},
+        {"url": URL, "image": "clusters/staging"},
     ],
-    ids=["URL and path", "URL", "source and path", "source", "list", "no scheme"],
+    ids=["URL and path", "URL", "source and path", "source", "list", "no scheme", "coincidence"],
 )
 async def test_a_chart_that_may_deploy_the_file_is_unknown(
     shop: Shop, values: dict[str, Any]

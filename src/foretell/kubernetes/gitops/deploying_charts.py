@@ -100,7 +100,7 @@ def find_deploying_charts(
 ) -> dict[str, list[str]]:
     """Map the key of each source whose values name the repository to the directories they name.
 
-    The list is empty if the values name no directory, so that the chart may deploy any file.
+    An empty list means that the chart may deploy any file.
     """
     files = {path for values in sources.values() for path in values.files if _may_be_values(path)}
     naming_files = {path for path in files if _names_repository(root, path, repository)}
@@ -155,15 +155,17 @@ def _list_fields(value: Any, keys: tuple[str, ...] = ("",)) -> Iterator[_Field]:
 
 
 def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
-    """Return the existing directories that fields such as `path` name.
+    """Return the existing directories that the values name.
 
-    The list is empty, which means any file, if one of them is the root.
+    The list is empty, which means any file, if the root is among them, or if none is under a key
+    such as `path`. Under another key, a match may be a coincidence, such as the image `apps/web`.
     """
     directories = set()
+    has_path_field = False
     for keys, text in fields:
-        # An absolute path is a URL's or a container's.
-        is_path = bool(text and _PATH_KEY.search(keys[-1])) or "/" in text
-        if not is_path or text.startswith("/"):
+        is_path_field = bool(text and _PATH_KEY.search(keys[-1]))
+        # An absolute path belongs to a URL or to a container.
+        if not (is_path_field or "/" in text) or text.startswith("/"):
             continue
 
         name = posixpath.normpath(text.partition("*")[0] or ".")
@@ -171,4 +173,5 @@ def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
             return []
         if (path := join_without_links(root, name)) and path.is_dir():
             directories.add(name)
-    return sorted(directories)
+            has_path_field |= is_path_field
+    return sorted(directories) if has_path_field else []
