@@ -40,6 +40,8 @@ ROOT_FILES = {
     "config/literal.yaml.gotmpl": 'a: {{ readFile "docs/a.yaml" }}',
     "config/computed.yaml.gotmpl": "a: {{ readFile .Values.file }}",
     "config/templates/base.yaml": "releases: [{name: a, chart: docs}]",
+    "config/outer.yaml": "bases: [config/middle.yaml]",
+    "config/middle.yaml": "bases: [config/base.yaml]",
     "config/release.tpl": "chart: docs",
     "config/plain.yaml": "docs: {enabled: true}",
 }
@@ -57,6 +59,7 @@ ROOT_FILES = {
         ("bases: [config/templates/base.yaml]", True),
         ('a: {{ tpl (readFile "config/release.tpl") . }}', True),
         ("releases: [{values: ['do[a-z]s/a.yaml']}]", True),
+        ("# see config/base.yaml\nbases: [config/outer.yaml]", True),
         ("releases: [{chart: .}]", True),
         ("releases: [{chart: ./docs}]", True),
         ("releases: [{values: [docs/a.yaml]}]", True),

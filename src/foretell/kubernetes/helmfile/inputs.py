@@ -12,6 +12,7 @@ from foretell.kubernetes.helmfile.root_paths import (
 )
 from foretell.kubernetes.inputs import read_input
 from foretell.system.reads import Reads, list_paths_to_parents
+from foretell.text.paths import find_reachable
 
 _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|include|ref\+")
 """Matches in a file whose paths may start at its own folder, such as a nested helmfile."""
@@ -61,23 +62,31 @@ class _NamedPaths:
     def __init__(self, reads: Reads, helmfile: str) -> None:
         self._reads = reads
         self._top_names = os.listdir(reads.root)
-        self._included = set[str]()
 
         # helmfile loads its lock file and its template helpers without being told to.
         implicit = (name for name in self._top_names if name.endswith((".lock", ".tpl")))
         self.patterns = {helmfile, *implicit}
 
-    def is_in_root(self, file: str) -> bool:
-        """Return whether the paths in a file start at the root, as far as is known yet."""
-        return file in self._included or ("/" not in file and file.endswith(_CODE_SUFFIXES))
+    def add_file(self, file: str, *, is_state: bool) -> None:
+        """Add the paths in a file that the helmfile reads. `is_state` is false for plain data."""
+        if "/" not in file and file.endswith(_CODE_SUFFIXES):
+            self._add_root_file(file)
+        elif is_state:
+            self._add_paths(self._read(file), is_in_root=False)
 
-    def add_file(self, file: str, text: str) -> None:
-        """Add the paths in a file. An included file must come after the one that includes it."""
-        is_in_root = self.is_in_root(file)
-        if is_in_root:
-            for pattern in list_included_files(text):
-                self._included.update(self._reads.add_files(pattern))
+    def _add_root_file(self, start: str) -> None:
+        """Add a file whose paths start at the root, and all files that it includes."""
+        for file in find_reachable(start, self._list_included):
+            self._add_paths(self._read(file), is_in_root=True)
 
+    def _list_included(self, file: str) -> Iterator[str]:
+        for pattern in list_included_files(self._read(file)):
+            yield from self._reads.add_files(pattern)
+
+    def _read(self, file: str) -> str:
+        return read_input(self._reads.root, file).decode(errors="replace")
+
+    def _add_paths(self, text: str, *, is_in_root: bool) -> None:
         for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
             if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
                 self.patterns.add(pattern)
@@ -105,8 +114,8 @@ def _add_reachable_files(
             is_state = file.endswith(_STATE_SUFFIXES) and "/templates/" not in file
             if is_state and _HAS_OWN_PATHS.search(content):
                 folders.add(folder)
-            if named_paths and (is_state or named_paths.is_in_root(file)):
-                named_paths.add_file(file, content.decode(errors="replace"))
+            if named_paths:
+                named_paths.add_file(file, is_state=is_state)
             names_releases = b"releases:" in content or file.startswith(own_folder)
             if is_state and names_releases and file not in other_helmfiles:
                 words.update(_NAME.findall(content.decode(errors="replace")))
