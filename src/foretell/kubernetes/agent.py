@@ -279,6 +279,7 @@ def _diff_manifests(
         proposed_source=after.name or "the proposed side",
     )
     secrets = Secrets(options.names, diff_config.placeholders)
+    secrets.add_inputs([before.values, after.values])
     for side in (before, after):
         secrets.collect(side.values)
     for text in filter(None, (*diff_config.related, before.related, after.related)):

@@ -12,6 +12,7 @@ from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.randomness import find_random_words, find_tokens
 from foretell.secrets.scanner import scan_string
 from foretell.secrets.sensitivity import INSIDE_SECRET
+from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 from foretell.text.exact_json import parse_json_container
@@ -43,6 +44,8 @@ class Collector(Walker):
         }
         self.scan = cache(partial(scan_string, names))
         self.object_names: set[str] = set()
+        self.inputs = RenderInputs()
+        self._untraced_entries: set[str] = set()
         self._name_parts: set[str] | None = None
         self._seen_strings: set[str] = set()
         self._seen_values: set[tuple[str, str, bool]] = set()
@@ -53,11 +56,19 @@ class Collector(Walker):
         self.object_names.update(names)
         self._name_parts = None
 
+    def trace_inputs(self) -> None:
+        """Add the inputs that occur in the sensitive values collected since the last call."""
+        for credential in self.inputs.find_credentials(self._untraced_entries):
+            if not self._is_known_identifier(credential):
+                self._add(credential)
+        self._untraced_entries.clear()
+
     def visit_sensitive(self, value: Any, key: str) -> Any:
         self.walk(value)  # also find secrets inside it, such as a password in a URL
         if isinstance(value, dict | list):
             self._collect_sensitive_fields(value, key)
         elif value is not None:
+            self._untraced_entries.add(str(value))
             text = self._decode(value)
             is_user_name = key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)
             if not is_user_name:

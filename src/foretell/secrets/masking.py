@@ -64,6 +64,10 @@ class Secrets:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
         self._collector.add_object_names(name for name in names if isinstance(name, str))
 
+    def add_inputs(self, values: Any) -> None:
+        """Register a renderer's inputs, to trace them into Secrets. Call it before `collect`."""
+        self._collector.inputs.add(values)
+
     def collect(self, value: Any, flags: SensitiveFlags = None) -> None:
         """Remember the secrets in a document."""
         self._collector.walk(value, flags)
@@ -71,6 +75,7 @@ class Secrets:
 
     def list_values(self) -> frozenset[str]:
         """Return the values that are masked everywhere."""
+        self._collector.trace_inputs()
         return frozenset(self._collector.secrets)
 
     def mask_value(self, value: Any, flags: SensitiveFlags = None) -> Any:
@@ -126,6 +131,7 @@ class Secrets:
 
     def _get_masker(self) -> "_Masker":
         if self._masker is None:
+            self._collector.trace_inputs()
             self._masker = _Masker(self._collector, self._patterns)
         return self._masker
 

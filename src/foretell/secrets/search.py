@@ -115,6 +115,11 @@ def merge_spans(spans: Iterable[Span]) -> list[Span]:
     return merged
 
 
+def list_encoded_forms(secret: str) -> set[str]:
+    """Return the substrings that reveal a secret: as is, escaped, in hex and in base64."""
+    return {*_list_plain_forms(secret), *_list_hex_forms(secret), *_list_base64_forms(secret)}
+
+
 def _list_plain_forms(secret: str) -> Iterator[str]:
     """Yield the secret and each of its long lines, as is and escaped. Skip PEM headers."""
     plain = secret.strip()

@@ -197,7 +197,10 @@ class RowComparer:
             return {}
 
         objects, values = [], []
+        inputs = []
         for render in self.pairs.renders:
+            if any(item.kind == "Secret" for item in render.objects):
+                inputs.append(render.values)
             for item in render.objects:
                 if item.kind == "Secret" or item.title in parents:
                     objects.append(item)
@@ -209,7 +212,8 @@ class RowComparer:
             _list_unique(objects),
             values,
             row_objects,
-            self.target.context.compare,
+            settings=self.target.context.compare,
+            inputs=inputs,
         )
         return dict.fromkeys(row_names, secrets)
 

@@ -13,14 +13,18 @@ def find_shared_secrets(
     shared_objects: Sequence[KubeObject],
     shared_values: Any,
     row_objects: Mapping[str, Sequence[KubeObject]],
+    *,
     settings: CompareSettings,
+    inputs: Any,
 ) -> tuple[Sequence[str], Sequence[str]]:
     """Return the secrets in the shared objects and values, and the rows that have a copy of one.
 
     The secrets are collected and indexed once. Doing so for each row would take quadratic time.
+    `inputs` has the Helm values and Flux variables of the renders that produce a Secret.
     """
     names = get_name_patterns(settings)
     plain, shared = Secrets(names), Secrets(names)
+    shared.add_inputs(inputs)
     for value in (shared_values, *shared_objects):
         shared.collect(value)
     values = sorted(shared.list_values())

@@ -27,6 +27,7 @@ def compare_masked_values(
 ) -> KindResult:
     """Compare the values of both sides. Secrets of `manifests` and `related` are masked too."""
     secrets = Secrets(secret_names, placeholders)
+    secrets.add_inputs(values)
     for manifest in manifests:
         collect_secrets(manifest, secrets)
     for document in related:

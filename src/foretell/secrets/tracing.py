@@ -1,0 +1,120 @@
+"""Trace the inputs of a render, such as Helm values, into the Secrets that it produces.
+
+A template can embed a value in any format, so parsing the Secret doesn't always recover it:
+
+    values.yaml   salt: plum7-harbor
+    Secret        config: {{ printf "v1|%s|eu" .Values.salt | b64enc }}
+
+The inputs are known, though. Each input that could be a credential is searched for in the decoded
+text of the Secrets, and is masked everywhere if it occurs there.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from foretell.secrets.randomness import is_random
+from foretell.secrets.readable import is_common_value, is_public_identifier, may_be_object_name
+from foretell.secrets.search import list_encoded_forms
+from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.text.encoded_text import decode_text, find_base64_blocks
+
+_MIN_CREDENTIAL_LENGTH: Final = 8
+_MAX_ENCODING_DEPTH: Final = 4
+_DELIMITERS: Final = re.compile(r"""[\s"'`,;:=/@?&|<>(){}\[\]]+""")
+_LETTERS: Final = re.compile(r"[A-Za-z]+")
+
+
+class RenderInputs:
+    """The strings and integers that a renderer received."""
+
+    def __init__(self) -> None:
+        self._keys_by_value: dict[str, set[str]] = {}
+        self._keys: set[str] = set()
+
+    def add(self, document: Any, key: str = "") -> None:
+        """Record the values of a document. An embedded Secret is an output, and is skipped."""
+        if isinstance(document, list | tuple):
+            for element in document:
+                self.add(element, key)
+        elif isinstance(document, dict) and not is_secret_manifest(document):
+            for child_key, child in document.items():
+                self._keys.add(str(child_key))
+                self.add(child, str(child_key))
+        elif type(document) in (str, int):
+            self._keys_by_value.setdefault(str(document).strip(), set()).add(key)
+
+    def find_credentials(self, secret_entries: Iterable[str]) -> Iterator[str]:
+        """Yield the possible credentials among the inputs that occur in an entry of a Secret."""
+        if not self._keys_by_value:
+            return
+
+        layers = [layer for entry in secret_entries for layer in _decode_layers(entry)]
+        if not layers:
+            return
+
+        secret_text = _normalize("\0".join(layers))
+        for candidate in self._list_candidates():
+            if any(_normalize(form) in secret_text for form in list_encoded_forms(candidate)):
+                yield candidate
+
+    def _list_candidates(self) -> set[str]:
+        # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
+        unusual_keys = [key for key in self._keys if not may_be_object_name(key)]
+
+        candidates: set[str] = set()
+        for text in (*self._keys_by_value, *unusual_keys):
+            for layer in _decode_layers(text):
+                candidates.update(_list_possible_credentials(layer))
+        return candidates
+
+
+def may_be_credential(text: str) -> bool:
+    """Return whether a text has at least 8 characters, and looks random or has letters and digits.
+
+    True for `plum7-harbor` and `xKqzPwvB`. False for `team-billing`, and for well-known identifiers
+    such as `eu-west-1`.
+    """
+    if len(text) < _MIN_CREDENTIAL_LENGTH or is_common_value(text) or is_public_identifier(text):
+        return False
+    if any(character.isdigit() for character in text):
+        return True  # dates, IP addresses and short numbers are common values
+
+    # In camel case, `is_random` evaluates each word separately.
+    camel_case = "".join(word[0].upper() + word[1:] for word in _LETTERS.findall(text))
+    return is_random(camel_case)
+
+
+def _list_possible_credentials(value: str) -> list[str]:
+    """Return the value and its words, as far as they could be credentials.
+
+    The words matter because `tpl` and `splitList` copy only parts of a value. A URL or a multiline
+    text isn't a candidate as a whole, so that its harmless parts stay readable.
+    """
+    if len(value) < _MIN_CREDENTIAL_LENGTH or is_public_identifier(value):
+        return []
+
+    parts = set(_DELIMITERS.split(value))
+    if "\n" not in value and "://" not in value:
+        parts.add(value)
+    return [part for part in parts if may_be_credential(part)]
+
+
+def _decode_layers(text: str, depth: int = 0) -> Iterator[str]:
+    """Yield the text, and the decoded content of any base64 in it, recursively."""
+    yield text
+    if depth == _MAX_ENCODING_DEPTH:
+        return
+
+    if encoded := decode_text(text):
+        yield from _decode_layers(encoded.text, depth + 1)
+        return
+
+    # Without the space, a text that is a single word wouldn't be searched.
+    for _, decoded in find_base64_blocks(f"{text} ", gunzip=True):
+        yield from _decode_layers(decoded or "", depth + 1)
+
+
+def _normalize(text: str) -> str:
+    """Undo the effects of `upper` and `lower`, and the line folding of `toYaml`."""
+    return " ".join(text.lower().split())

@@ -1,0 +1,89 @@
+"""Masking follows a Helm value into a Secret, whatever the template does with it."""
+
+import asyncio
+import hashlib
+import uuid
+from collections.abc import Callable, Mapping
+from itertools import product
+
+import pytest
+
+from foretell.cli.app import run
+from foretell.cli.options import Output
+from tests.canary import assert_absent
+from tests.everyday.plans import Shop
+from tests.everyday.routes import ROUTES, App
+from tests.everyday.server import plan_in_both
+
+EXPRESSIONS = {
+    "printf": 'printf "v1|%s|eu" VALUE',
+    "glued": 'printf "id%sx" VALUE',
+    "join": 'list "north" VALUE "south" | join ";"',
+    "tpl": 'tpl "<item>{{ VALUE }}</item>" $',
+    "yamlList": 'list "north" VALUE | toYaml',
+    "json": 'dict "name" VALUE | toJson',
+    "file": 'printf "listen 80\\nseed %s\\n" VALUE',
+    "urlPath": 'printf "https://hooks.example.com/in/id-%s/send" (urlquery VALUE)',
+    "twice": 'printf "v1|%s" VALUE | b64enc',
+    "nested": 'printf "v1|%s" (VALUE | b64enc | b64enc)',
+    "upper": 'printf "v1|%s" (upper VALUE)',
+}
+CANARY_SHAPES: Mapping[str, Callable[[bytes], str]] = {
+    "Uuid": lambda noise: str(uuid.UUID(bytes=noise[:16])),
+    "Words": lambda noise: f"plum-harbor-{int.from_bytes(noise[:2]):05}-lantern",
+    "Sentence": lambda noise: f"my {int.from_bytes(noise[:2])} red cats & dogs",
+}
+
+
+def make_canaries(revision: str) -> dict[str, str]:
+    """Return a different value for each expression and shape, under a neutral key."""
+    canaries = {}
+    for expression, shape in product(EXPRESSIONS, CANARY_SHAPES):
+        noise = hashlib.sha256(f"{revision} {expression} {shape}".encode()).digest()
+        canaries[expression + shape] = CANARY_SHAPES[shape](noise)
+    return canaries
+
+
+def make_secret(expressions: Mapping[str, str]) -> dict[str, str]:
+    """Return a chart's template for a Secret with these entries."""
+    lines = ["apiVersion: v1", "kind: Secret", "metadata: {name: extra}", "data:"]
+    lines += [f"  {key}: {{{{ {text} | b64enc }}}}" for key, text in expressions.items()]
+    return {"templates/extra.yaml": "\n".join(lines) + "\n"}
+
+
+MATRIX_SECRET = make_secret(
+    {
+        name + shape: EXPRESSIONS[name].replace("VALUE", f".Values.{name}{shape}")
+        for name, shape in product(EXPRESSIONS, CANARY_SHAPES)
+    }
+)
+
+
+async def print_all_formats(shop: Shop) -> str:
+    for output in Output:
+        arguments = ["plan", "--base=main", "--head=HEAD", "--no-validate", "-o", output.value]
+        assert await asyncio.to_thread(run, arguments) == 0
+    return "".join(shop.capsys.readouterr())
+
+
+@pytest.mark.parametrize("deployer", ROUTES)
+async def test_a_value_inside_a_secret_is_masked_in_every_output(
+    shop: Shop, database: str, deployer: str
+) -> None:
+    old = make_canaries("base")
+    new = make_canaries("head")
+    write = ROUTES[deployer]
+    branches = shop.propose(
+        write({"web": App(old, files=MATRIX_SECRET)}),
+        write({"web": App(new | {"greeting": "visible-4-all"}, files=MATRIX_SECRET)}),
+    )
+
+    if deployer == "helmfile":  # a server doesn't run a repository's helmfile
+        pull_request = await shop.plan_pull_request(branches)
+    else:
+        pull_request = await plan_in_both(shop, database, branches)
+    output = pull_request.text + await print_all_formats(shop)
+
+    assert "visible-4-all" in pull_request.comment
+    for canary in (*old.values(), *new.values()):
+        assert_absent(canary, output)

@@ -1,0 +1,69 @@
+"""Which inputs of a render are masked because they occur in a Secret."""
+
+from base64 import b64encode
+from typing import Any
+
+import pytest
+
+from foretell.secrets.masking import Secrets
+from foretell.secrets.tracing import may_be_credential
+from tests.canary import assert_absent
+
+CANARY = "plum7-harbor"
+
+
+def mask(values: Any, *entries: str) -> Any:
+    """Return the masked values of a chart that renders a Secret with these entries."""
+    secrets = Secrets()
+    secrets.add_inputs(values)
+    secrets.collect(values)
+    for entry in entries:
+        secrets.collect({"kind": "Secret", "stringData": {"config": entry}})
+    return secrets.mask_manifest(values)
+
+
+@pytest.mark.parametrize("text", [CANARY, "hunter22", "xKqzPwvB", "Xk!pQ#zR", "4111111111111111"])
+def test_possible_credentials(text: str) -> None:
+    assert may_be_credential(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "team-billing",
+        "#ops-alerts",
+        "Europe/Berlin",
+        "eu-west-1",
+        "v1.12.10",
+        "10.0.0.12",
+        "abc123",
+    ],
+)
+def test_ordinary_values(text: str) -> None:
+    assert not may_be_credential(text)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        CANARY,
+        [CANARY],
+        f"north,{CANARY}",
+        f"{{{{ .Release.Name }}}}|{CANARY}",
+        f"first line\nseed {CANARY}\n",
+        b64encode(CANARY.encode()).decode(),
+    ],
+)
+def test_an_input_is_masked_only_if_a_secret_contains_it(value: Any) -> None:
+    assert_absent(CANARY, str(mask({"extra": value}, f"v1|{CANARY}|eu")))
+    assert mask({"extra": value}, "v1|other|eu") == {"extra": value}
+
+
+def test_a_key_can_be_the_credential() -> None:
+    token = "0b7e41c2-5d3a-4f6e-9a10-884412345678"
+    assert_absent(token, str(mask({"tenants": {token: "north"}}, f"v1|{token}|north")))
+
+
+def test_a_secret_cannot_hide_an_image() -> None:
+    values = {"image": {"repository": "evil/miner2000", "tag": CANARY}}
+    assert mask(values, f"v1|evil/miner2000|{CANARY}") == values
