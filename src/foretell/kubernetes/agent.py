@@ -55,6 +55,7 @@ from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import MemoryCache, await_both_sides
 from foretell.system.sources import Sources
+from foretell.text.nested import find_strings
 
 C = TypeVar("C", bound=BaseModel)
 
@@ -143,6 +144,8 @@ class DiffConfig:
     unknown_current_hint: str = _UNKNOWN_CURRENT_HINT
     without_context: frozenset[str] = frozenset()
     """See `CompareOptions`."""
+    outside_git: tuple[str, ...] | None = field(default=None, repr=False)
+    """The renderer's inputs that don't come from git, or None if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +203,7 @@ async def compare_manifests(
         sorted(diff_config.placeholders),
         sorted(diff_config.without_context),
         diff_config.related,
+        diff_config.outside_git,
         asdict(diff_config.settings),
         (diff_config.subject, diff_config.kind, diff_config.has_findings, kube_version),
     )
@@ -279,7 +283,7 @@ def _diff_manifests(
         proposed_source=after.name or "the proposed side",
     )
     secrets = Secrets(options.names, diff_config.placeholders)
-    secrets.add_inputs([before.values, after.values])
+    secrets.set_inputs([before.values, after.values], diff_config.outside_git)
     for side in (before, after):
         secrets.collect(side.values)
     for text in filter(None, (*diff_config.related, before.related, after.related)):
@@ -344,6 +348,16 @@ class ConfiguredSides(Generic[C]):
     def placeholders(self) -> frozenset[str]:
         """The strings that a renderer gets in place of secrets."""
         return frozenset(placeholder for side in self.existing for placeholder in side.placeholders)
+
+    @cached_property
+    def outside_git(self) -> tuple[str, ...] | None:
+        """The inputs that come from a server's inventory or a request, or None if unknown."""
+        if self.context.revisions:  # the inventory is a file of the repository
+            return ()
+        if self.current is None:  # the values of a live release may take its place
+            return None
+        configs = [side.config.model_dump() for side in self.existing]
+        return tuple(sorted({text.strip() for text in find_strings(configs)}))
 
     @cached_property
     def connection_secrets(self) -> frozenset[str]:

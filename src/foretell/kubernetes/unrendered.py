@@ -148,7 +148,7 @@ def _read_inputs(inputs: ChangedInputs) -> dict[str, list[_File]]:
 def _collect_secrets(inputs: ChangedInputs, sides: Mapping[str, Sequence[_File]]) -> Secrets:
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in inputs.files for name in path.split("/"))
-    secrets.add_inputs(inputs.values)
+    secrets.set_inputs(inputs.values)
     secrets.collect(inputs.values)
     collect_secrets(inputs.related, secrets)
     for file in (file for files in sides.values() for file in files):

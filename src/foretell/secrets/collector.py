@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from foretell.secrets import readable
-from foretell.secrets.documents import list_unquoted_parts, parse_fields
+from foretell.secrets.documents import is_config_file, list_unquoted_parts, parse_fields
 from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.randomness import find_random_words, find_tokens
 from foretell.secrets.scanner import scan_string
@@ -50,6 +50,7 @@ class Collector(Walker):
         self._seen_strings: set[str] = set()
         self._seen_values: set[tuple[str, str, bool]] = set()
         self._document_depth = 0
+        self._is_in_config_file = False
 
     def add_object_names(self, names: Iterable[str]) -> None:
         """Register the names of the objects in the plan."""
@@ -76,6 +77,13 @@ class Collector(Walker):
         elif find_random_words(key):
             self._add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
         return value
+
+    def is_public_setting(self, value: Any, key: str) -> bool:
+        return (
+            self._is_in_config_file
+            and self.inputs.is_ordinary_setting(str(value), self.names)
+            and not self.names.is_secret(key, is_variable=True)
+        )
 
     def visit_field_of_secret(self, value: Any, key: str) -> Any:
         self.walk(value)
@@ -159,14 +167,22 @@ class Collector(Walker):
             self._document_depth < _MAX_NESTED_DOCUMENTS
             and (fields := parse_fields(text)) is not None
         ):
-            self._document_depth += 1
-            self.walk(fields, INSIDE_SECRET, key)
-            self._document_depth -= 1
+            is_config = is_config_file(text) and not name_looks_secret
+            self._collect_fields(fields, key, is_config=is_config)
             if name_looks_secret or _is_single_value(text):
                 self._add(text)
         elif name_looks_secret or not self._is_known_identifier(text):
             self._add_with_tokens(text, name_looks_secret=own_name_looks_secret)
             self._add_parts(text, name_looks_secret=own_name_looks_secret)
+
+    def _collect_fields(self, fields: Any, key: str, *, is_config: bool) -> None:
+        """Collect the fields of a parsed secret."""
+        was_in_config_file = self._is_in_config_file
+        self._is_in_config_file = is_config
+        self._document_depth += 1
+        self.walk(fields, INSIDE_SECRET, key)
+        self._document_depth -= 1
+        self._is_in_config_file = was_in_config_file
 
     def _collect_span(self, text: str, start: int, end: int) -> None:
         """Collect the secret that `scan` found at `text[start:end]`."""

@@ -38,6 +38,13 @@ def parse_fields(text: str) -> Any:
     return _parse_yaml(text) if _YAML_KEY.search(text) else None
 
 
+def is_config_file(text: str) -> bool:
+    """Return whether a text with fields is a file of settings, unlike a URL or a list."""
+    if (value := parse_json_container(text)) is not None:
+        return isinstance(value, dict)
+    return "\n" in text or _YAML_KEY.match(text) is not None
+
+
 def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
     """Parse a one-line secret as unquoted YAML, and yield the resulting keys and values.
 

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, Final
 
@@ -26,6 +26,7 @@ from foretell.secrets.readable import (
 )
 from foretell.secrets.search import SecretIndex, Span, merge_spans
 from foretell.secrets.sensitivity import SensitiveFlags
+from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
 from foretell.text.encoded_text import decode_text, find_base64_blocks, gunzip_text
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
@@ -64,9 +65,12 @@ class Secrets:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
         self._collector.add_object_names(name for name in names if isinstance(name, str))
 
-    def add_inputs(self, values: Any) -> None:
-        """Register a renderer's inputs, to trace them into Secrets. Call it before `collect`."""
-        self._collector.inputs.add(values)
+    def set_inputs(self, values: Any, outside_git: Collection[str] | None = None) -> None:
+        """Register a renderer's inputs, to trace them into Secrets. Call it before `collect`.
+
+        `outside_git` has the values that don't come from git, or is None if that is unknown.
+        """
+        self._collector.inputs = RenderInputs(values, outside_git)
 
     def collect(self, value: Any, flags: SensitiveFlags = None) -> None:
         """Remember the secrets in a document."""

@@ -7,12 +7,16 @@ A template can embed a value in any format, so parsing the Secret doesn't always
 
 The inputs are known, though. Each input that could be a credential is searched for in the decoded
 text of the Secrets, and is masked everywhere if it occurs there.
+
+The reverse helps with charts that keep their whole config file in a Secret. An ordinary setting
+from git, such as `receiver: team-billing`, doesn't become secret by being written to that file.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
+from foretell.secrets.names import SecretNames
 from foretell.secrets.randomness import is_random
 from foretell.secrets.readable import is_common_value, is_public_identifier, may_be_object_name
 from foretell.secrets.search import list_encoded_forms
@@ -26,23 +30,40 @@ _LETTERS: Final = re.compile(r"[A-Za-z]+")
 
 
 class RenderInputs:
-    """The strings and integers that a renderer received."""
+    """The strings and integers that a renderer received.
 
-    def __init__(self) -> None:
+    Args:
+        documents: Helm values and Flux variables, nested in any way.
+        outside_git: The values that come from elsewhere, such as a server's inventory. None means
+            that any of them may.
+    """
+
+    def __init__(self, documents: Any = None, outside_git: Collection[str] | None = None) -> None:
+        self._outside_git = outside_git
         self._keys_by_value: dict[str, set[str]] = {}
         self._keys: set[str] = set()
+        self._add(documents)
 
-    def add(self, document: Any, key: str = "") -> None:
+    def _add(self, document: Any, key: str = "") -> None:
         """Record the values of a document. An embedded Secret is an output, and is skipped."""
         if isinstance(document, list | tuple):
             for element in document:
-                self.add(element, key)
+                self._add(element, key)
         elif isinstance(document, dict) and not is_secret_manifest(document):
             for child_key, child in document.items():
                 self._keys.add(str(child_key))
-                self.add(child, str(child_key))
+                self._add(child, str(child_key))
         elif type(document) in (str, int):
             self._keys_by_value.setdefault(str(document).strip(), set()).add(key)
+
+    def is_ordinary_setting(self, value: str, names: SecretNames) -> bool:
+        """Return whether a value is an input from git, and neither it nor its key looks secret."""
+        keys = self._keys_by_value.get(value)
+        if not keys or self._outside_git is None or value in self._outside_git:
+            return False
+
+        has_secret_key = any(names.is_secret(key, is_variable=True) for key in keys)
+        return not has_secret_key and not _list_possible_credentials(value)
 
     def find_credentials(self, secret_entries: Iterable[str]) -> Iterator[str]:
         """Yield the possible credentials among the inputs that occur in an entry of a Secret."""

@@ -86,6 +86,10 @@ class Walker(ABC):
     def visit_string(self, text: str, key: str) -> Any:
         """Visit any other string. It can still contain secrets, such as a password in a URL."""
 
+    def is_public_setting(self, value: Any, key: str) -> bool:
+        """Return whether a scalar inside a secret is visited like an ordinary value."""
+        return False
+
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, "")
@@ -133,7 +137,7 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> Any:
-        if flags is INSIDE_SECRET:
+        if flags is INSIDE_SECRET and (name_looks_secret or not self.is_public_setting(value, key)):
             return self.visit_field_of_secret(value, key)
         if name_looks_secret and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)

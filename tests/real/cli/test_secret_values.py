@@ -87,3 +87,20 @@ async def test_a_value_inside_a_secret_is_masked_in_every_output(
     assert "visible-4-all" in pull_request.comment
     for canary in (*old.values(), *new.values()):
         assert_absent(canary, output)
+
+
+@pytest.mark.parametrize("deployer", ["helm", "flux"])
+async def test_an_ordinary_setting_of_a_secret_config_file_is_shown(
+    shop: Shop, database: str, deployer: str
+) -> None:
+    def write(receiver: str, seed: str) -> dict[str, str]:
+        values = {"config": {"route": {"receiver": receiver}, "seed": seed}}
+        files = make_secret({"config.yaml": "toYaml .Values.config"})
+        return ROUTES[deployer]({"web": App(values, files=files)})
+
+    branches = shop.propose(write("team-billing", "canary-1"), write("team-nobody", "canary-2"))
+    result = await plan_in_both(shop, database, branches)
+
+    assert "receiver: team-billing" in result.text
+    assert "receiver: team-nobody" in result.text
+    assert_absent("canary-", result.text)

@@ -6,16 +6,17 @@ from typing import Any
 import pytest
 
 from foretell.secrets.masking import Secrets
+from foretell.secrets.names import SecretNames
 from foretell.secrets.tracing import may_be_credential
 from tests.canary import assert_absent
 
 CANARY = "plum7-harbor"
 
 
-def mask(values: Any, *entries: str) -> Any:
+def mask(values: Any, *entries: str, outside_git: tuple[str, ...] | None = ()) -> Any:
     """Return the masked values of a chart that renders a Secret with these entries."""
-    secrets = Secrets()
-    secrets.add_inputs(values)
+    secrets = Secrets(SecretNames(mask=("pager",)))
+    secrets.set_inputs(values, outside_git)
     secrets.collect(values)
     for entry in entries:
         secrets.collect({"kind": "Secret", "stringData": {"config": entry}})
@@ -67,3 +68,48 @@ def test_a_key_can_be_the_credential() -> None:
 def test_a_secret_cannot_hide_an_image() -> None:
     values = {"image": {"repository": "evil/miner2000", "tag": CANARY}}
     assert mask(values, f"v1|evil/miner2000|{CANARY}") == values
+
+
+SETTING = {"receiver": "team-billing"}
+CONFIG = "route:\n  receiver: team-billing\n"
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        CONFIG,
+        '{"receiver": "team-billing"}',
+        "RECEIVER=team-billing\nRETRIES=3\n",
+        '[route]\nreceiver = "team-billing"\n',
+    ],
+)
+def test_an_ordinary_setting_of_a_config_file_is_shown(config: str) -> None:
+    assert mask(SETTING, config) == SETTING
+
+
+@pytest.mark.parametrize(
+    "other_entry",
+    [
+        "team-billing",
+        '["team-billing"]',
+        "retries: 3\npassword: team-billing",
+        "retries: 3\nkey: team-billing",
+        "retries: 3\npager: team-billing",
+        "credentials:\n  north: team-billing",
+        "retries: 3\nurl: amqp://app:team-billing@queue",
+        "https://hooks.example.com/?seed=team-billing",
+        "Server=db;Seed=team-billing",
+    ],
+)
+def test_a_setting_that_is_also_used_as_a_secret_is_masked(other_entry: str) -> None:
+    assert_absent("team-billing", str(mask(SETTING, CONFIG, other_entry)))
+
+
+@pytest.mark.parametrize("key", ["password", "stripeKey", "pager"])
+def test_a_setting_with_a_secret_key_in_the_values_is_masked(key: str) -> None:
+    assert_absent("team-billing", str(mask({key: "team-billing"}, CONFIG)))
+
+
+@pytest.mark.parametrize("outside_git", [None, ("team-billing",)])
+def test_a_setting_that_may_not_be_in_git_is_masked(outside_git: tuple[str, ...] | None) -> None:
+    assert_absent("team-billing", str(mask(SETTING, CONFIG, outside_git=outside_git)))

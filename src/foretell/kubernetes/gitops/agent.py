@@ -155,6 +155,7 @@ class SourceAgent(KubernetesAgent[C]):
             links_files=last_side.links_files,
             placeholders=sides.placeholders,
             credentials=sides.connection_secrets,
+            outside_git=sides.outside_git,
             changes=finder.changes if finder else None,
             unknown_current_hint=self.unknown_current_hint,
         )

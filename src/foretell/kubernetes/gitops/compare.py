@@ -77,7 +77,8 @@ class ComparedTarget:
     `subject` is what messages call its source, such as "the chart", and `name` is its path.
     `config` is that of the last side. `links_files` means that the files of its objects are those
     of the pull request. `placeholders` stand for secrets, and `credentials` are those of its URLs.
-    `changes` is None if they're unknown.
+    `outside_git` has the renderer's inputs that don't come from git. It and `changes` are None if
+    they're unknown.
     """
 
     context: DispatchContext
@@ -87,6 +88,7 @@ class ComparedTarget:
     links_files: bool
     placeholders: frozenset[str]
     credentials: frozenset[str] = field(repr=False)
+    outside_git: tuple[str, ...] | None = field(repr=False)
     changes: Changes | None
     unknown_current_hint: str
 
@@ -214,6 +216,7 @@ class RowComparer:
             row_objects,
             settings=self.target.context.compare,
             inputs=inputs,
+            outside_git=self.target.outside_git,
         )
         return dict.fromkeys(row_names, secrets)
 
@@ -319,6 +322,7 @@ class RowComparer:
             secrets,
             target.subject,
             has_findings=False,
+            outside_git=target.outside_git,
             without_context=self._input_titles,
             unknown_current_hint=target.unknown_current_hint,
         )

@@ -31,7 +31,7 @@ from foretell.kubernetes.helm.live_secrets import (
 )
 from foretell.kubernetes.helm.render import LiveRelease, read_live_release
 from foretell.kubernetes.helm.rule_input import changes_an_owner
-from foretell.kubernetes.helm.values_diff import compare_masked_values
+from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
@@ -229,23 +229,20 @@ class HelmAgent(SourceAgent[HelmConfig]):
     async def _compare_values(
         self, pair: SourcePair, sides: ConfiguredSides[HelmConfig]
     ) -> KindResult:
-        names, placeholders = get_name_patterns(sides.context.compare), sides.placeholders
+        names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
-        manifests = [join_documents(render.objects) for render in pair.renders]
-        before, after = _get_values(pair.before), _get_values(pair.after)
-        # The defaults of dependencies, and the objects whose YAML isn't plain.
-        related = [values for render in pair.renders for values in render.values[1:]]
-        inputs = (before, after), manifests, related
+        values = ComparedValues(
+            current=_get_values(pair.before),
+            proposed=_get_values(pair.after),
+            manifests=[join_documents(render.objects) for render in pair.renders],
+            # The defaults of dependencies, and the objects whose YAML isn't plain.
+            related=[layer for render in pair.renders for layer in render.values[1:]],
+            placeholders=sorted(sides.placeholders),
+            outside_git=sides.outside_git,
+        )
         return await self.tools.cache.get_or_create(
-            digest("helm-values", *inputs, asdict(names), sorted(placeholders)),
-            partial(
-                self.tools.isolation.run,
-                compare_masked_values,
-                *inputs,
-                names,
-                placeholders,
-                hmac_key,
-            ),
+            digest("helm-values", vars(values), asdict(names)),
+            partial(self.tools.isolation.run, compare_masked_values, values, names, hmac_key),
         )
 
 

@@ -16,15 +16,17 @@ def find_shared_secrets(
     *,
     settings: CompareSettings,
     inputs: Any,
+    outside_git: Sequence[str] | None,
 ) -> tuple[Sequence[str], Sequence[str]]:
     """Return the secrets in the shared objects and values, and the rows that have a copy of one.
 
     The secrets are collected and indexed once. Doing so for each row would take quadratic time.
-    `inputs` has the Helm values and Flux variables of the renders that produce a Secret.
+    `inputs` has the Helm values and Flux variables of the renders that produce a Secret, and
+    `outside_git` those of them that don't come from git.
     """
     names = get_name_patterns(settings)
     plain, shared = Secrets(names), Secrets(names)
-    shared.add_inputs(inputs)
+    shared.set_inputs(inputs, outside_git)
     for value in (shared_values, *shared_objects):
         shared.collect(value)
     values = sorted(shared.list_values())

@@ -1,6 +1,7 @@
 """Compare the Helm values of two sides, for the result of the kind `values`."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.kubernetes.diff import collect_secrets
@@ -17,22 +18,34 @@ from foretell.text.yaml import Writer, dump
 Values = Mapping[str, Any]
 
 
-def compare_masked_values(
-    values: tuple[Values | None, Values | None],
-    manifests: Sequence[str],
-    related: Sequence[Values],
-    secret_names: SecretNames,
-    placeholders: frozenset[str],
-    hmac_key: Key,
-) -> KindResult:
-    """Compare the values of both sides. Secrets of `manifests` and `related` are masked too."""
-    secrets = Secrets(secret_names, placeholders)
-    secrets.add_inputs(values)
-    for manifest in manifests:
+@dataclass(frozen=True, repr=False)
+class ComparedValues:
+    """The values of a release on both sides, and the data needed to mask them.
+
+    Attributes:
+        manifests: The rendered objects of each side.
+        related: Other values that may contain secrets, such as the defaults of dependencies.
+        placeholders: The strings that the chart got in place of secret references.
+        outside_git: The values that don't come from git, or None if that is unknown.
+    """
+
+    current: Values | None
+    proposed: Values | None
+    manifests: Sequence[str]
+    related: Sequence[Values]
+    placeholders: Sequence[str]
+    outside_git: Sequence[str] | None
+
+
+def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
+    """Compare the values of both sides, and mask those that the release uses as secrets."""
+    secrets = Secrets(names, values.placeholders)
+    secrets.set_inputs([values.current, values.proposed], values.outside_git)
+    for manifest in values.manifests:
         collect_secrets(manifest, secrets)
-    for document in related:
+    for document in values.related:
         secrets.collect(document)
-    return compare_values(*values, secrets, hmac_key)
+    return compare_values(values.current, values.proposed, secrets, hmac_key)
 
 
 def compare_values(
