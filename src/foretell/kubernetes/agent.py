@@ -144,6 +144,8 @@ class DiffConfig:
     unknown_current_hint: str = _UNKNOWN_CURRENT_HINT
     without_context: frozenset[str] = frozenset()
     """See `CompareOptions`."""
+    unrendered_inputs: frozenset[str] = frozenset()
+    """The titles of the objects that pass values to a skipped or failed source."""
     outside_git: tuple[str, ...] | None = field(default=None, repr=False)
     """The renderer's inputs that don't come from git, or None if that is unknown."""
 
@@ -202,6 +204,7 @@ async def compare_manifests(
         current is proposed,
         sorted(diff_config.placeholders),
         sorted(diff_config.without_context),
+        sorted(diff_config.unrendered_inputs),
         diff_config.related,
         diff_config.outside_git,
         asdict(diff_config.settings),
@@ -272,6 +275,7 @@ def _diff_manifests(
     options = replace(
         options,
         without_context=diff_config.without_context,
+        unrendered_inputs=diff_config.unrendered_inputs,
         default_namespace=after.namespace,
         current_namespace=before.namespace,
         current_second_render=before.second_render if has_random_values else None,

@@ -104,3 +104,19 @@ async def test_an_ordinary_setting_of_a_secret_config_file_is_shown(
     assert "receiver: team-billing" in result.text
     assert "receiver: team-nobody" in result.text
     assert_absent("canary-", result.text)
+
+
+@pytest.mark.parametrize("chart", ["charts/web", "charts/missing"])
+async def test_the_values_of_a_chart_that_is_not_rendered_are_left_out(
+    shop: Shop, database: str, chart: str
+) -> None:
+    app = App({"seed": "canary-weak"}, files=make_secret({"seed": ".Values.seed"}))
+    files = ROUTES["flux"]({"web": app})
+    path = "apps/web/release.yaml"
+    files[path] = files[path].replace("charts/web", chart)
+    edited = files[path].replace('"interval"', '"timeout": "9m", "interval"')
+
+    result = await plan_in_both(shop, database, shop.propose(files, {path: edited}))
+
+    assert [field["path"] for field in result.changes[0]["fields"]] == ["spec.timeout"]
+    assert_absent("canary-weak", result.text + await print_all_formats(shop))

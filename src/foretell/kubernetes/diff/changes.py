@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
+from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
@@ -89,12 +90,12 @@ class Differ:
     def diff(self, pair: Pair) -> ObjectDiff:
         """Compare both versions of an object."""
         if pair.before is pair.after:
-            masked = self._mask(pair.before, pair.after)
+            masked = self._mask(pair)
             text = self._dump(masked.before)
             return ObjectDiff(pair.identity, text, text, pair)
         filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, self._options.ignore)
         unmasked = replace(pair, before=filtered.before, after=filtered.after)
-        masked = self._mask(filtered.before, filtered.after)
+        masked = self._mask(unmasked)
         before, after = self._dump(masked.before), self._dump(masked.after)
         change, is_approximate = None, False
         is_masked_change = before == after and not is_equal(filtered.before, filtered.after)
@@ -121,15 +122,18 @@ class Differ:
     def describe_unchanged(self, diff: ObjectDiff) -> ResourceChange:
         """Return a change for an object whose manifest stays the same."""
         pair = diff.unmasked
-        masked = self._mask(pair.before, pair.after)
+        masked = self._mask(pair)
         return self._describe(pair, pair, masked, (diff.before, diff.after), is_masked_change=False)
 
-    def _mask(self, before: KubeObject | None, after: KubeObject | None) -> _MaskedPair:
+    def _mask(self, pair: Pair) -> _MaskedPair:
         """Mask both versions of an object. In the new version, mark each secret that changed."""
-        old_value, new_value = map(self._secrets.mask_manifest, (before, after))
-        return _MaskedPair(
-            old_value, annotate_changes(self._secrets, before, after, old_value, new_value)
-        )
+        old = self._secrets.mask_manifest(pair.before)
+        new = self._secrets.mask_manifest(pair.after)
+        new = annotate_changes(self._secrets, pair.before, pair.after, old, new)
+
+        if pair.identity.title in self._options.unrendered_inputs:
+            return _MaskedPair(omit_unchanged_inputs(old, new), omit_unchanged_inputs(new, old))
+        return _MaskedPair(old, new)
 
     def _exposes_secret(self, pair: Pair) -> bool:
         """Return whether the change adds a secret to an object that isn't a Secret."""

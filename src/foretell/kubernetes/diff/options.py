@@ -56,6 +56,7 @@ class CompareOptions:
       fields are ignored.
     - `context`: the number of unchanged lines around each change.
     - `without_context`: the titles of the objects whose unchanged lines may have unknown secrets.
+    - `unrendered_inputs`: the titles of the objects that pass values to a skipped or failed source.
     - `current_source`, `proposed_source`: names of the sides in messages.
     """
 
@@ -71,5 +72,6 @@ class CompareOptions:
     live: bool = False
     context: int = 3
     without_context: frozenset[str] = frozenset()
+    unrendered_inputs: frozenset[str] = frozenset()
     current_source: str = "the current side"
     proposed_source: str = "the proposed side"

@@ -234,9 +234,18 @@ class RowComparer:
 
     @cached_property
     def _input_titles(self) -> frozenset[str]:
-        """The objects that pass values to the failed sources: owners, and their ConfigMaps."""
+        """The objects that pass values to the failed sources."""
+        return self._list_input_titles(self._failed_pairs)
+
+    @cached_property
+    def _unrendered_input_titles(self) -> frozenset[str]:
+        """The objects that pass values to a source that is skipped, or fails, on both sides."""
+        return self._list_input_titles(pair for pair in self.pairs.pairs if pair.is_unrendered)
+
+    def _list_input_titles(self, pairs: Iterable[SourcePair]) -> frozenset[str]:
+        """Return the deployers of these sources, and the ConfigMaps that those read."""
         titles = set[str]()
-        for pair in self._failed_pairs:
+        for pair in pairs:
             for render in pair.renders:
                 titles.update(render.source.owners)
         for render in self.pairs.renders:
@@ -324,6 +333,7 @@ class RowComparer:
             has_findings=False,
             outside_git=target.outside_git,
             without_context=self._input_titles,
+            unrendered_inputs=self._unrendered_input_titles & row.titles,
             unknown_current_hint=target.unknown_current_hint,
         )
         diff = await compare_target(self.tools, before, after, diff_config, target.context)

@@ -132,6 +132,11 @@ class SourcePair:
     generates_secrets: bool = False
 
     @property
+    def is_unrendered(self) -> bool:
+        """Whether neither side has a complete render, because it was skipped or has failed."""
+        return all(render.lacks_objects or not render.objects for render in self.renders)
+
+    @property
     def has_same_spec(self) -> bool:
         """Whether both revisions have the source, and deploy it with the same settings."""
         before, after = self.before, self.after
