@@ -6,6 +6,7 @@ own order of steps calls `compare_manifests` alone, as the agent `argo-cd` does.
 """
 
 import asyncio
+import re
 from abc import abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
@@ -146,6 +147,8 @@ class DiffConfig:
     """See `CompareOptions`."""
     unrendered_inputs: frozenset[str] = frozenset()
     """The titles of the objects that pass values to a skipped or failed source."""
+    always_masked: frozenset[str] = field(default=frozenset(), repr=False)
+    """Secrets that are masked even if they're short or plain words."""
     outside_git: tuple[str, ...] | None = field(default=None, repr=False)
     """The renderer's inputs that don't come from git, or None if that is unknown."""
 
@@ -205,6 +208,7 @@ async def compare_manifests(
         sorted(diff_config.placeholders),
         sorted(diff_config.without_context),
         sorted(diff_config.unrendered_inputs),
+        sorted(diff_config.always_masked),
         diff_config.related,
         diff_config.outside_git,
         asdict(diff_config.settings),
@@ -286,7 +290,11 @@ def _diff_manifests(
         current_source=before.name or "the current side",
         proposed_source=after.name or "the proposed side",
     )
-    secrets = Secrets(options.names, diff_config.placeholders)
+    secrets = Secrets(
+        options.names,
+        values=diff_config.placeholders | diff_config.always_masked,
+        patterns=[rf"(?<!\w){re.escape(value)}(?!\w)" for value in diff_config.always_masked],
+    )
     secrets.set_inputs([before.values, after.values], diff_config.outside_git)
     for side in (before, after):
         secrets.collect(side.values)

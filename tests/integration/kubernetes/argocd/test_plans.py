@@ -579,6 +579,40 @@ async def test_a_password_in_an_application_is_masked_and_its_change_shows(
     assert_absent("canary-", repr(outcome) + repr(same))
 
 
+@pytest.mark.parametrize(
+    "helm",
+    [
+        {"parameters": [{"name": "salt", "value": "pepper"}]},
+        {"valuesObject": {"hashing": {"salt": "pepper"}}},
+        {"values": "salt: pepper\n"},
+    ],
+    ids=["parameters", "valuesObject", "values"],
+)
+async def test_a_value_that_only_the_live_application_has_is_masked(
+    harness: ArgoCdHarness, helm: dict[str, Any]
+) -> None:
+    template = await deploy(harness, chart(lambda _: [config_map("web")]), source={"helm": helm})
+    del template["spec"]["source"]["helm"]
+
+    outcome = await harness.plan(template)
+
+    assert "salt" in str(index_by_kind(outcome)["cr"].diff)
+    assert_absent("pepper", repr(outcome))
+
+
+async def test_a_live_parameter_is_shown_if_the_rendered_diff_has_it(
+    harness: ArgoCdHarness,
+) -> None:
+    helm = {"parameters": [{"name": "color", "value": "dark-blue"}]}
+    template = await deploy(harness, chart(), source={"helm": helm})
+    del template["spec"]["source"]["helm"]
+
+    results = index_by_kind(await harness.plan(template))
+
+    assert "dark-blue" in str(results["manifest"].diff)
+    assert "dark-blue" in str(results["cr"].diff)
+
+
 async def test_unchanged_values_in_text_are_no_change(harness: ArgoCdHarness) -> None:
     helm = {"values": "tag: v1 # one\nmode: fast\n"}
     template = await deploy(harness, Directory([config_map("web")]), source={"helm": helm})

@@ -18,6 +18,7 @@ from foretell.kubernetes.argocd.server.application_diff import (
 from foretell.kubernetes.argocd.server.client import ArgoCdServer
 from foretell.kubernetes.argocd.server.config import ApplicationSide, JsonMap
 from foretell.kubernetes.argocd.server.connection import translate_errors
+from foretell.kubernetes.argocd.server.live_parameters import find_live_only_values
 from foretell.kubernetes.argocd.server.query import (
     ApplicationRef,
     ApplicationTarget,
@@ -175,7 +176,9 @@ class ApplicationPlanner:
         )
         if parameters:
             diff_config = replace(
-                diff_config, related=tuple(side.text for side in (before, after) if side)
+                diff_config,
+                related=tuple(side.text for side in (before, after) if side),
+                always_masked=await self._find_live_only_values(target, manifest_diff),
             )
         with translate_errors(target.side.secrets):
             document = None if target.is_removed else target.desired.document
@@ -203,6 +206,17 @@ class ApplicationPlanner:
             application = discount_planned_revision(application, target.context.side.version)
         doubts = (*manifest_diff.doubts, *application_diff.doubts)
         return Done((result, application), notes=tuple(notes), doubts=doubts)
+
+    async def _find_live_only_values(
+        self, target: ApplicationTarget, manifest_diff: ManifestDiff
+    ) -> frozenset[str]:
+        live = _list_options(target.live_app.spec.sources) if target.live_app else []
+        desired = _list_options(target.desired.sources)
+        if not live or live == desired:
+            return frozenset()
+
+        shown = json.dumps(target.desired.document) + (manifest_diff.result.diff or "")
+        return await self._tools.isolation.run(find_live_only_values, live, desired, shown)
 
     async def _compare_manifests(
         self,
@@ -239,7 +253,10 @@ class ApplicationPlanner:
 def _list_tool_options(target: ApplicationTarget) -> list[JsonMap]:
     """Return the `helm`, `kustomize`, `plugin` and `directory` options of both sides' sources."""
     current = target.live_app.spec.sources if target.live_app else ()
-    sources = (*current, *target.desired.sources)
+    return _list_options((*current, *target.desired.sources))
+
+
+def _list_options(sources: Sequence[ApplicationSource]) -> list[JsonMap]:
     return [options for source in sources for options in source.list_options()]
 
 

@@ -1,0 +1,66 @@
+"""Find the parameters that only the live Application has.
+
+People use `argocd app set` for values that must stay out of git. Argo CD redacts the Secrets that
+it renders, so a plan can't determine whether such a value is secret, and has to assume that it is.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from foretell.errors import InvalidRequest
+from foretell.kubernetes.argocd.server.config import JsonMap
+from foretell.secrets.readable import is_ref_or_setting
+from foretell.text.nested import find_maps
+from foretell.text.yaml import load_documents
+
+_VALUE_KEYS: Final = ("value", "string", "array", "map")
+"""The keys that hold a parameter's value. Only a plug-in's parameters use the last three."""
+
+
+def find_live_only_values(
+    live: Sequence[JsonMap], desired: Sequence[JsonMap], public_text: str
+) -> frozenset[str]:
+    """Return the values of the live parameters that the desired Application doesn't set.
+
+    Args:
+        live: The tool options of the live sources, such as the content of `helm`.
+        desired: The same for the desired Application.
+        public_text: Text that the report shows anyway. A value that occurs in it is skipped.
+    """
+    desired_names = {name for name, _ in _list_parameters(desired)}
+    return frozenset(
+        value
+        for name, value in _list_parameters(live)
+        if name not in desired_names and value not in public_text and not is_ref_or_setting(value)
+    )
+
+
+def _list_parameters(tool_options: Sequence[JsonMap]) -> Iterator[tuple[str, str]]:
+    """Yield the name and value of each parameter, variable and inline Helm value."""
+    for options in tool_options:
+        yield from _flatten(options.get("valuesObject"))
+        yield from _flatten(_parse_values(options.get("values") or ""))
+
+        for entry in find_maps(options, skipped_keys=("valuesObject",)):
+            if "name" in entry:
+                values = [entry.get(key) for key in _VALUE_KEYS]
+                yield from _flatten(values, str(entry["name"]))
+
+
+def _parse_values(text: str) -> Any:
+    try:
+        return [document.value for document in load_documents(text, source="helm.values")]
+    except InvalidRequest:
+        return text
+
+
+def _flatten(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+    """Yield each scalar with its dotted name, as in `helm --set`."""
+    if isinstance(value, dict):
+        for key, child in value.items():
+            yield from _flatten(child, f"{name}.{key}" if name else str(key))
+    elif isinstance(value, list):
+        for element in value:
+            yield from _flatten(element, name)
+    elif value is not None:
+        yield name, str(value).strip()
