@@ -4,6 +4,7 @@ The `ref` of an item is unique in its workspace: the slug of a deployment, the i
 resource, and the name of any other item.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
@@ -232,12 +233,17 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class PolicyRule:
-    """A Rego module with a `deny` set. Only denials of a `mandatory` rule fail a plan's check."""
+    """A Rego module with a `deny` set. Only denials of a `mandatory` rule fail a plan's check.
+
+    Attributes:
+        conftest: In place of `rego`, the files of a directory of Conftest policies, by path.
+    """
 
     name: str
     rego: str
     description: str = ""
     mandatory: bool = True
+    conftest: Mapping[str, str] = field(default_factory=dict, hash=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,6 +59,7 @@ class Rule:
     """A rule of a policy. A denial of a `mandatory` rule fails the check.
 
     If `error` is set, the rule isn't evaluated, and gets an errored verdict with that message.
+    In place of `rego`, `conftest` can have the files of a directory of Conftest policies, by path.
     """
 
     policy: str
@@ -69,10 +70,14 @@ class Rule:
     override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     error: str = ""
     warns_if_incomplete: bool = False
+    conftest: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     def digest(self) -> str:
         """Return a digest that changes whenever the rule does."""
-        return digest("rule1", asdict(self))
+        fields = asdict(self)
+        if not self.conftest:  # signed overrides contain digests from before this field existed
+            del fields["conftest"]
+        return digest("rule1", fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +162,7 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
             policy=policy.name,
             name=rule.name,
             rego=rule.rego,
+            conftest=rule.conftest,
             description=rule.description,
             mandatory=rule.mandatory,
             override_requirement=policy.override_requirement,

@@ -7,19 +7,28 @@ rule doesn't affect the others.
 
 import asyncio
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from foretell.errors import ForetellError, InvalidRequest, Problem, ProgramUnusable
+from foretell.errors import InvalidRequest, Problem, ProgramUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
+from foretell.policy.conftest_rules import ConftestRules
 from foretell.policy.input_paths import find_undefined_paths
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, Reference, read_module
 from foretell.policy.result import RuleResult, parse_rule_result
-from foretell.policy.runtime import LIMITS, EvaluationFailed, OpaCli, RegoError
+from foretell.policy.runtime import (
+    LIMITS,
+    EvaluationFailed,
+    OpaCli,
+    RegoError,
+    assign_file_names,
+    describe_failure,
+    dump_input,
+)
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.process import Limits, MemoryExceeded, ProcessError, TimedOut
+from foretell.system.process import Limits, ProcessError
 from foretell.system.programs import Programs
 
 _MAX_CACHED_RULES: Final = 1_000
@@ -39,16 +48,24 @@ class Opa:
 
     def __init__(self, programs: Programs, limits: Limits = LIMITS) -> None:
         self._cli = OpaCli(programs, limits)
+        self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
         self._failed_sources: set[str] = set()
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         """Compile the rules and return their warnings. Raises InvalidRequest listing all errors."""
-        inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in rules))
+        native = [rule for rule in rules if not rule.conftest]
+        inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in native))
         errors, warnings = [], []
-        for rule, inspection in zip(rules, inspections, strict=True):
+        for rule, inspection in zip(native, inspections, strict=True):
             errors += [_make_problem(rule, error) for error in inspection.errors]
             warnings += [_make_problem(rule, warning) for warning in inspection.warnings]
+
+        for rule in rules:
+            if rule.conftest:
+                for message in await self._conftest.list_errors(rule.conftest):
+                    errors.append(Problem(f"{rule.policy}/{rule.name}", "conftest", message))
+
         if errors:
             raise InvalidRequest("the rules have errors", errors)
         return warnings
@@ -61,7 +78,7 @@ class Opa:
         try:
             return await self._inspections.get_or_create(rego, lambda: self._inspect(rego))
         except ProcessError as error:  # not cached: OPA itself may have failed, not the rule
-            return Inspection(None, [RegoError(0, _describe_error(error))])
+            return Inspection(None, [RegoError(0, describe_failure(error))])
 
     async def _inspect(self, rego: str) -> Inspection:
         if len(self._failed_sources) >= _MAX_CACHED_RULES:
@@ -77,7 +94,7 @@ class Opa:
         Raises EvaluationFailed if the module has errors, ProcessError if OPA fails to run, and
         ProgramUnusable if OPA is missing.
         """
-        modules = {"module.rego": rego, **_assign_file_names(dependencies)}
+        modules = {"module.rego": rego, **assign_file_names(dependencies)}
         parse = 'rego.parse_module("module.rego", input)'
         (tree,) = await self._cli.evaluate(modules, parse, json.dumps(rego))
         try:
@@ -100,25 +117,34 @@ class Opa:
         Raises EvaluationFailed if OPA reports an error or exceeds a limit.
         """
         try:
-            return await self._cli.evaluate(_assign_file_names(modules), query, "{}")
+            return await self._cli.evaluate(assign_file_names(modules), query, "{}")
         except ProcessError as error:
-            raise EvaluationFailed(_describe_error(error)) from error
+            raise EvaluationFailed(describe_failure(error)) from error
 
     async def evaluate(self, rules: Sequence[Rule], document: JsonObject) -> Sequence[Verdict]:
         """Return one verdict per rule, in order. If a rule fails, its verdict is `errored`."""
-        if not rules:
-            return ()
         try:
-            # Parsed data has no circular references. Skipping that check saves a fifth of the time.
-            input_json = json.dumps(
-                document, default=_convert_to_json, allow_nan=False, check_circular=False
-            )
-            results = await self._evaluate_sources({rule.rego for rule in rules}, input_json)
+            results = await self._evaluate_rules(rules, document)
         except ValueError as error:
             return make_errored_verdicts(rules, f"the policy input isn't valid JSON: {error}")
         except ProgramUnusable as error:
             return make_errored_verdicts(rules, error.message)
-        return tuple(results[rule.rego].make_verdict(rule) for rule in rules)
+        return tuple(result.make_verdict(rule) for result, rule in zip(results, rules, strict=True))
+
+    async def _evaluate_rules(
+        self, rules: Sequence[Rule], document: JsonObject
+    ) -> list[RuleResult]:
+        native_results = {}
+        if sources := {rule.rego for rule in rules if not rule.conftest}:
+            native_results = await self._evaluate_sources(sources, dump_input(document))
+
+        results = []
+        for rule in rules:
+            if rule.conftest:
+                results.append(await self._conftest.evaluate(rule.conftest, document))
+            else:
+                results.append(native_results[rule.rego])
+        return results
 
     async def _evaluate_sources(
         self, sources: Iterable[str], input_json: str
@@ -156,14 +182,14 @@ class Opa:
         renamed = modules
         if len(modules) > 1:  # OPA would merge modules that have the same package
             renamed = [module.with_package_prefix(f"rule{n}") for n, module in enumerate(modules)]
-        files = _assign_file_names([module.text for module in renamed])
+        files = assign_file_names([module.text for module in renamed])
         query = f"[{', '.join(map(_build_query, renamed))}]"
         try:
             (values,) = await self._cli.evaluate(files, query, input_json)
         except (EvaluationFailed, ProcessError) as error:
             if len(modules) == 1:
                 self._failed_sources.add(modules[0].text)
-                return {modules[0].text: RuleResult(error=_describe_error(error))}
+                return {modules[0].text: RuleResult(error=describe_failure(error))}
         else:
             results = [parse_rule_result(value["deny"], value["warn"]) for value in values]
             return {module.text: result for module, result in zip(modules, results, strict=True)}
@@ -199,38 +225,8 @@ def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
 
 
-def _assign_file_names(sources: Iterable[str]) -> dict[str, str]:
-    return {f"{number}.rego": source for number, source in enumerate(sources)}
-
-
 def _build_query(module: Module) -> str:
-    """Return a query for the values of the module's deny and warn rules.
-
-    Each rule yields `[value]`, or `[]` if it's undefined. Without the list, one undefined rule
-    would make the whole query undefined.
-    """
-
-    def format_values_by_rule(rules: Sequence[str]) -> str:
-        items = (
-            f"{json.dumps(rule)}: [x | x := {module.format_rule_reference(rule)}]" for rule in rules
-        )
-        return "{" + ", ".join(items) + "}"
-
-    deny, warn = format_values_by_rule(module.deny_rules), format_values_by_rule(module.warn_rules)
-    return f'{{"deny": {deny}, "warn": {warn}}}'
-
-
-def _describe_error(error: ForetellError) -> str:
-    match error:
-        case TimedOut():
-            return f"timed out after {LIMITS.timeout.total_seconds():g} s"
-        case MemoryExceeded():
-            return f"needs more than {LIMITS.memory_bytes // 2**30} GiB of memory"
-        case _:
-            return error.message
-
-
-def _convert_to_json(value: object) -> object:
-    if isinstance(value, Mapping):
-        return dict(value)
-    raise ValueError(f"{type(value).__name__} isn't a JSON type")
+    """Return a query for the values of the module's deny and warn rules."""
+    deny = ", ".join(map(module.format_rule_entry, module.deny_rules))
+    warn = ", ".join(map(module.format_rule_entry, module.warn_rules))
+    return '{"deny": {' + deny + '}, "warn": {' + warn + "}}"

@@ -82,6 +82,13 @@ class Module:
         """Return the query for one of this module's rules, such as `data["main"]["deny"]`."""
         return "data" + "".join(f"[{json.dumps(part)}]" for part in (*self.package[1:], rule))
 
+    def format_rule_entry(self, rule: str) -> str:
+        """Return a query's map entry from a rule's name to `[value]`, or `[]` if it's undefined.
+
+        Without the list, one undefined rule would make the whole query undefined.
+        """
+        return f"{json.dumps(rule)}: [x | x := {self.format_rule_reference(rule)}]"
+
     def find_line(self, reference: Reference) -> int:
         """Return the number of the first line that contains the whole reference, or 0."""
         first, *segments = reference.literal_path

@@ -8,15 +8,15 @@ import asyncio
 import json
 import re
 import tempfile
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.process import Limits, ProcessError, run
+from foretell.system.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
 from foretell.system.program_log import explain_programs
 from foretell.system.programs import OPA, Programs
 from foretell.system.scratch import get_scratch_folder
@@ -42,7 +42,7 @@ _ENVIRONMENT: Final = {
 _CAPABILITIES_FILE: Final = "capabilities.json"
 
 _ERROR_WITH_LINE: Final = re.compile(
-    r"(?<![\w-])[\w-]++\.rego:(\d+): (?:\w+_error: )*(.*?):?$", re.MULTILINE
+    r"(?<![\w-])([\w-]++\.rego):(\d+): (?:\w+_error: )*(.*?):?$", re.MULTILINE
 )
 
 
@@ -52,6 +52,7 @@ class RegoError:
 
     line: int
     message: str
+    file: str = field(default="", compare=False)
 
     def __str__(self) -> str:
         return f"line {self.line}: {self.message}" if self.line else self.message
@@ -66,16 +67,71 @@ class EvaluationFailed(ForetellError):
         super().__init__("; ".join(map(str, errors[:5])))
         self.errors = tuple(errors)
 
+    @property
+    def suggests_rego_v0(self) -> bool:
+        """Whether a module seems to use the syntax from before OPA 1.0."""
+        return any("keyword is required" in error.message for error in self.errors)
+
+
+def assign_file_names(sources: Iterable[str]) -> dict[str, str]:
+    """Number the modules, so that no path from a user reaches the file system."""
+    return {f"{number}.rego": source for number, source in enumerate(sources)}
+
+
+def dump_input(document: object) -> str:
+    """Return the JSON text of an input. Raises ValueError for a value that JSON can't represent."""
+    # Parsed data has no circular references. Skipping that check saves a fifth of the time.
+    return json.dumps(document, default=_convert_to_json, allow_nan=False, check_circular=False)
+
+
+def _convert_to_json(value: object) -> object:
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise ValueError(f"{type(value).__name__} isn't a JSON type")
+
+
+def describe_failure(error: ForetellError) -> str:
+    """Return the reason for a failed run of OPA, with the limit that it exceeded."""
+    match error:
+        case TimedOut():
+            return f"timed out after {LIMITS.timeout.total_seconds():g} s"
+        case MemoryExceeded():
+            return f"needs more than {LIMITS.memory_bytes // 2**30} GiB of memory"
+        case _:
+            return error.message
+
 
 def _parse_errors(output: str) -> Sequence[RegoError]:
     """Parse OPA's errors, and drop the duplicates that `rego.parse_module` can cause.
 
     Errors can quote secrets. They aren't shortened, because a part of a secret can't be masked.
     """
-    errors = [RegoError(int(line), text) for line, text in _ERROR_WITH_LINE.findall(output)]
+    errors = [
+        RegoError(int(line), text, file) for file, line, text in _ERROR_WITH_LINE.findall(output)
+    ]
     if errors:
         return list(dict.fromkeys(errors))
     return [RegoError(0, output.strip() or "unknown error")]
+
+
+@dataclass(frozen=True, slots=True)
+class Dialect:
+    """How OPA reads and evaluates modules.
+
+    Attributes:
+        is_v0: Accept the syntax from before OPA 1.0, as in `deny[msg] { … }`.
+        is_strict: Fail if a built-in function fails. Otherwise, its result is undefined.
+    """
+
+    is_v0: bool = False
+    is_strict: bool = True
+
+    @property
+    def syntax_options(self) -> list[str]:
+        return ["--v0-compatible"] if self.is_v0 else []
+
+
+_NATIVE: Final = Dialect()
 
 
 class OpaCli:
@@ -87,7 +143,7 @@ class OpaCli:
         self._cache = MemoryCache()
 
     async def evaluate(
-        self, modules: Mapping[str, str], query: str, input_json: str
+        self, modules: Mapping[str, str], query: str, input_json: str, dialect: Dialect = _NATIVE
     ) -> Sequence[Any]:
         """Return the query's values, or an empty list if it is undefined.
 
@@ -96,12 +152,29 @@ class OpaCli:
         """
         path = await self._programs.find(OPA)
         capabilities = await self._cache.get_or_create(
-            str(path), lambda: self._read_capabilities(path)
+            f"{path} {dialect.is_v0}", lambda: self._read_capabilities(path, dialect)
         )
-        argv = [str(path), "eval", "--format=json", "--strict-builtin-errors"]
-        argv += ["--stdin-input", f"--capabilities={_CAPABILITIES_FILE}"]
-        argv += [*(f"--data={name}" for name in modules), query]
+
+        arguments = ["eval", "--format=json", "--stdin-input", *dialect.syntax_options]
+        if dialect.is_strict:
+            arguments.append("--strict-builtin-errors")
+        arguments.append(f"--capabilities={_CAPABILITIES_FILE}")
+        arguments += [f"--data={name}" for name in modules]
+
         files = {**modules, _CAPABILITIES_FILE: capabilities}
+        response = await self._run([*arguments, query], files, input_json)
+        return [result["expressions"][0]["value"] for result in response.get("result") or ()]
+
+    async def parse(self, source: str, dialect: Dialect) -> Any:
+        """Return the syntax tree of a module. Raises the same errors as `evaluate`."""
+        arguments = ["parse", "--format=json", *dialect.syntax_options, "module.rego"]
+        return await self._run(arguments, {"module.rego": source})
+
+    async def _run(
+        self, arguments: Sequence[str], files: Mapping[str, str], stdin: str = ""
+    ) -> Any:
+        """Run OPA in a directory that contains `files`, and return its JSON output."""
+        argv = [str(await self._programs.find(OPA)), *arguments]
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 for name, text in files.items():
@@ -112,7 +185,7 @@ class OpaCli:
                         limits=self._limits,
                         cwd=Path(folder),
                         env=_ENVIRONMENT,
-                        stdin=input_json.encode(),
+                        stdin=stdin.encode(),
                     )
         try:
             response = json.loads(completed.stdout or "{}")
@@ -123,11 +196,11 @@ class OpaCli:
         if completed.returncode or "errors" in response:
             output = _format_errors(response) or completed.stderr.decode(errors="replace")
             raise EvaluationFailed(output or f"opa ended with status {completed.returncode}")
-        return [result["expressions"][0]["value"] for result in response.get("result") or ()]
+        return response
 
-    async def _read_capabilities(self, path: Path) -> str:
+    async def _read_capabilities(self, path: Path, dialect: Dialect) -> str:
         """Return OPA's capabilities as JSON. `allow_net` is empty, so OPA can't fetch schemas."""
-        argv = [str(path), "capabilities", "--current"]
+        argv = [str(path), "capabilities", "--current", *dialect.syntax_options]
         with explain_programs("to find out what rules may call"):
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
         try:

@@ -166,6 +166,7 @@ PROGRAMS: Mapping[str, Program] = {
     "helmfile": _from_channel("helmfile", "--version"),
     "kustomize": _from_channel("kustomize", "version"),
     "opa": _from_channel("opa", "version"),
+    "conftest": _from_channel("conftest", "--version"),
     "tofu": _from_channel("tofu", "version"),
     "terragrunt": _from_channel("terragrunt", "--version"),
     "kubectl": _from_channel("kubectl", "version", "--client"),

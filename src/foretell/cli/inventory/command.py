@@ -183,14 +183,15 @@ def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
         for document in load_documents(file.read_text(encoding="utf-8"), source=str(file)):
             for key, value in document.value.items():
                 merged[key] = [*merged.get(key, []), *value] if isinstance(value, list) else value
-    rego_by_rule = {
-        (policy.name, rule.name): rule.rego
-        for policy in inventory.policies
-        for rule in policy.rules
+    loaded_rules = {
+        (policy.name, rule.name): rule for policy in inventory.policies for rule in policy.rules
     }
     for policy in merged.get("policies", []):
         for entry in policy.get("rules", []):
             rule = entry["planValidationOpa"]
+            loaded = loaded_rules[policy["name"], rule["name"]]
             if rule.pop("file", None):
-                rule["rego"] = rego_by_rule[policy["name"], rule["name"]]
+                rule["rego"] = loaded.rego
+            if loaded.conftest:
+                rule["conftest"] = dict(loaded.conftest)
     return dump(merged)

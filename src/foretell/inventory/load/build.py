@@ -1,7 +1,7 @@
 """Read inventory files, remember the line of each value, and build the inventory."""
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
@@ -10,6 +10,7 @@ import yaml
 
 from foretell.errors import Problem
 from foretell.inventory.identity import make_item_id
+from foretell.inventory.load.rule_files import RuleFiles, read_conftest_directory, read_rule_file
 from foretell.inventory.load.schema import (
     AgentModel,
     DeploymentModel,
@@ -115,8 +116,6 @@ def _find_child(node: yaml.Node, step: str | int, line: int) -> tuple[yaml.Node 
 
 Located = tuple[SourceFile, KeyPath, T]
 """A value with its file, and its path in that file."""
-ReadRule = Callable[[SourceFile, str], str]
-"""Returns a rule's Rego source, given the inventory file and the path in the rule's `file` key."""
 
 
 def get_slug(model: DeploymentModel) -> str:
@@ -183,7 +182,7 @@ def _attach_locations(source: SourceFile, key: str, models: list[T]) -> list[Loc
     return [(source, (key, i), model) for i, model in enumerate(models)]
 
 
-def build_inventory(workspace: str, parsed: ParsedInventory, read_rule: ReadRule) -> Inventory:
+def build_inventory(workspace: str, parsed: ParsedInventory, rule_files: RuleFiles) -> Inventory:
     """Return the inventory, with the items of each kind sorted by ref."""
     return Inventory(
         deployments=_sort_by_ref(
@@ -197,7 +196,7 @@ def build_inventory(workspace: str, parsed: ParsedInventory, read_rule: ReadRule
         ),
         agents=_sort_by_ref(_build_agent(workspace, model) for _, _, model in parsed.agents),
         policies=_sort_by_ref(
-            _build_policy(workspace, source, model, read_rule)
+            _build_policy(workspace, source, model, rule_files)
             for source, _, model in parsed.policies
         ),
     )
@@ -277,14 +276,14 @@ def _build_agent(workspace: str, model: AgentModel) -> AgentSpec:
 
 
 def _build_policy(
-    workspace: str, source: SourceFile, model: PolicyModel, read_rule: ReadRule
+    workspace: str, source: SourceFile, model: PolicyModel, rule_files: RuleFiles
 ) -> Policy:
     return Policy(
         id=make_item_id(workspace, InventoryKind.POLICY, model.name),
         name=model.name,
         selector=model.selector,
         rules=tuple(
-            _build_rule(source, rule.plan_validation_opa, read_rule) for rule in model.rules
+            _build_rule(source, rule.plan_validation_opa, rule_files) for rule in model.rules
         ),
         overrides_role=model.overrides.role if model.overrides else "",
         overrides_count=model.overrides.count if model.overrides else 1,
@@ -293,10 +292,19 @@ def _build_policy(
     )
 
 
-def _build_rule(source: SourceFile, model: OpaRuleModel, read_rule: ReadRule) -> PolicyRule:
+def _build_rule(source: SourceFile, model: OpaRuleModel, rule_files: RuleFiles) -> PolicyRule:
+    rego = model.rego or ""
+    if model.file is not None:
+        rego = read_rule_file(rule_files, source.name, model.file)
+
+    conftest = {}
+    if model.conftest is not None:
+        conftest = read_conftest_directory(rule_files, source.name, model.conftest)
+
     return PolicyRule(
         name=model.name,
-        rego=read_rule(source, model.file) if model.file is not None else model.rego or "",
+        rego=rego,
+        conftest=conftest,
         description=model.description,
         mandatory=model.enforcement == "mandatory",
     )

@@ -4,12 +4,13 @@ The schema has already been validated. This module checks names, selectors, temp
 files, and looks for items that are never used.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.load.build import KeyPath, Located, ParsedInventory, SourceFile, get_slug
+from foretell.inventory.load.rule_files import RuleFiles, read_conftest_directory, read_rule_file
 from foretell.inventory.load.schema import DeploymentModel, OpaRuleModel, PolicyModel, VariableModel
 from foretell.inventory.selectors import (
     KEYS_BY_VARIABLE,
@@ -23,9 +24,6 @@ from foretell.model.plan import JsonObject, PlanRequest
 from foretell.model.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
-
-CheckFile = Callable[[SourceFile, str], str | None]
-"""Returns why a rule's `file` can't be read, or None, given the inventory file and the path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +74,13 @@ def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) 
     }
 
 
-def find_problems(parsed: ParsedInventory, check_file: CheckFile) -> list[Problem]:
+def find_problems(parsed: ParsedInventory, rule_files: RuleFiles) -> list[Problem]:
     """Return the problems that can be found without the installed agents."""
     return [
         *_find_duplicate_names(parsed),
         *_find_invalid_selectors(parsed),
         *_find_invalid_templates(parsed),
-        *_find_invalid_rules(parsed, check_file),
+        *_find_invalid_rules(parsed, rule_files),
         *_find_invalid_ignore_entries(parsed),
         *(
             source.make_problem(path, "another file of the inventory has this key too; keep one")
@@ -226,21 +224,33 @@ def _find_invalid_templates(parsed: ParsedInventory) -> Iterator[Problem]:
             yield source.make_problem((*item_path, *path), f"template: {problem}")
 
 
-def _find_invalid_rules(parsed: ParsedInventory, check_file: CheckFile) -> Iterator[Problem]:
+def _find_invalid_rules(parsed: ParsedInventory, rule_files: RuleFiles) -> Iterator[Problem]:
     for source, item_path, policy in parsed.policies:
         for _, path, rule in _list_rules(source, item_path, policy):
-            yield from _find_rule_problems(source, path, rule, check_file)
+            yield from _find_rule_problems(source, path, rule, rule_files)
 
 
 def _find_rule_problems(
-    source: SourceFile, path: KeyPath, rule: OpaRuleModel, check_file: CheckFile
+    source: SourceFile, path: KeyPath, rule: OpaRuleModel, rule_files: RuleFiles
 ) -> Iterator[Problem]:
-    if (rule.rego is None) == (rule.file is None):
-        yield source.make_problem(path, "expected either rego (the rule's text) or file (its path)")
-    elif rule.file is not None and (problem := check_file(source, rule.file)):
-        yield source.make_problem((*path, "file"), problem)
-    elif rule.rego is not None and not rule.rego.strip():
+    keys = [key for key in ("rego", "file", "conftest") if getattr(rule, key) is not None]
+    if len(keys) != 1:
+        message = (
+            "expected either rego (the rule's text), file (its path) or conftest (a directory)"
+        )
+        yield source.make_problem(path, message)
+        return
+
+    if rule.rego is not None and not rule.rego.strip():
         yield source.make_problem((*path, "rego"), "empty; expected a Rego module")
+
+    try:
+        if rule.file is not None:
+            read_rule_file(rule_files, source.name, rule.file)
+        if rule.conftest is not None:
+            read_conftest_directory(rule_files, source.name, rule.conftest)
+    except InvalidRequest as error:
+        yield source.make_problem((*path, *keys), error.message)
 
 
 def _find_invalid_ignore_entries(parsed: ParsedInventory) -> Iterator[Problem]:

@@ -1,8 +1,7 @@
 """Load an inventory from files, folders or strings."""
 
 import asyncio
-import posixpath
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -28,11 +27,11 @@ from foretell.inventory.load.check import (
     find_targets,
     find_warnings,
 )
+from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
-from foretell.system.tree import is_inside_any
 
 DEFAULT_WORKSPACE = "default"
 _EXTENSIONS = (".yaml", ".yml")
@@ -44,10 +43,6 @@ _AGENT_KEYS = frozenset(
 )
 """The keys of agents' configs that people tend to write elsewhere."""
 _MAX_PROBLEMS = 1_000
-_MAX_FILE_BYTES = 16 * 1024 * 1024
-
-ReadFile = Callable[[str], str]
-"""Returns the text of a file by its name. Raises InvalidRequest if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +82,7 @@ def add_items(loaded: LoadedInventory, content: Mapping[str, object]) -> LoadedI
     """
     parsed = ParsedInventory(loaded.compare)
     parsed.add(SourceFile("discovery", content, ""), InventoryModel.model_validate(content))
-    inventory = build_inventory(loaded.workspace, parsed, lambda _source, _file: "")
+    inventory = build_inventory(loaded.workspace, parsed, FilesInMemory({}))
     return replace(loaded, inventory=replace(inventory, policies=loaded.inventory.policies))
 
 
@@ -99,11 +94,9 @@ def load_inventory(
     Subfolders are included, hidden ones aren't. With `agents`, the configs of job agents are
     checked too. Raises InvalidRequest; its `problems` give the file and line of each error.
     """
-    contents = {str(file): _read_text(file) for file in find_inventory_files(paths)}
+    contents = {str(file): read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
-    return parse_inventory(
-        contents, agents=agents, read_file=lambda name: _read_file_within_roots(roots, Path(name))
-    )
+    return parse_inventory(contents, agents=agents, rule_files=FilesOnDisk(roots))
 
 
 def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
@@ -120,13 +113,13 @@ def parse_inventory(
     files: Mapping[str, str],
     *,
     agents: InstalledAgents | None = None,
-    read_file: ReadFile | None = None,
+    rule_files: RuleFiles | None = None,
 ) -> LoadedInventory:
     """Parse an inventory from a mapping of file names to their contents.
 
-    `read_file` reads rule files. Without it, they must be among `files`.
+    Without `rule_files`, the files of rules must be among `files`.
     """
-    loaded, parsed = _parse_files(files, read_file)
+    loaded, parsed = _parse_files(files, rule_files or FilesInMemory(files))
     if agents is None:
         return loaded
     loaded, configs = _add_targets(loaded, parsed)
@@ -156,13 +149,13 @@ async def parse_untrusted_inventory(
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
-    loaded, configs = _add_targets(*_parse_files(files, None))
+    loaded, configs = _add_targets(*_parse_files(files, FilesInMemory(files)))
     # There can be too many targets to send from this child process to the parent.
     return replace(loaded, targets={}), configs
 
 
 def _parse_files(
-    files: Mapping[str, str], read_file: ReadFile | None
+    files: Mapping[str, str], rule_files: RuleFiles
 ) -> tuple[LoadedInventory, ParsedInventory]:
     sources = [
         parse_source_file(name, text, default={})
@@ -170,9 +163,8 @@ def _parse_files(
         if name.endswith(_EXTENSIONS)
     ]
     parsed, workspace = _validate_schema(sources)
-    rule_files = _RuleFiles(read_file or _make_in_memory_reader(files))
-    _raise_for_problems(find_problems(parsed, rule_files.find_problem))
-    inventory = build_inventory(workspace, parsed, rule_files.read)
+    _raise_for_problems(find_problems(parsed, rule_files))
+    inventory = build_inventory(workspace, parsed, rule_files)
     jq_expressions = tuple(_list_jq_expressions(parsed))
     loaded = LoadedInventory(
         workspace,
@@ -282,43 +274,6 @@ def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> 
     return bool(unknown) and unknown == set(source.value)
 
 
-class _RuleFiles:
-    """Reads the Rego files of rules, relative to the inventory file that names them."""
-
-    def __init__(self, read_file: ReadFile) -> None:
-        self._read_file = read_file
-
-    def read(self, source: SourceFile, file: str) -> str:
-        """Return the text. Raises InvalidRequest if it can't be read."""
-        if posixpath.isabs(file):
-            raise InvalidRequest("expected a path relative to this file")
-        folder = posixpath.dirname(source.name)
-        return self._read_file(posixpath.normpath(posixpath.join(folder, file)))
-
-    def find_problem(self, source: SourceFile, file: str) -> str | None:
-        """Return why the file can't be used, or None."""
-        try:
-            text = self.read(source, file)
-        except InvalidRequest as error:
-            return error.message
-        return None if text.strip() else "the file is empty; expected a Rego module"
-
-
-def _make_in_memory_reader(files: Mapping[str, str]) -> ReadFile:
-    def read(name: str) -> str:
-        if name not in files:
-            raise InvalidRequest(f"{name} not found; put the rule's source in the `rego` field")
-        return files[name]
-
-    return read
-
-
-def _read_file_within_roots(roots: Sequence[Path], path: Path) -> str:
-    if not is_inside_any(path, roots):
-        raise InvalidRequest(f"{path} is outside the inventory's folder; move it into the folder")
-    return _read_text(path)
-
-
 def _find_yaml_files(path: Path) -> list[Path]:
     if path.is_file():
         return [path]
@@ -347,14 +302,3 @@ def _is_excluded(file: Path, root: Path) -> bool:
         or any((folder / "Chart.yaml").exists() for folder in folders)
         or (file.parent / f"{file.name.partition('.')[0]}.rego").exists()
     )
-
-
-def _read_text(path: Path) -> str:
-    try:
-        if path.stat().st_size > _MAX_FILE_BYTES:
-            raise InvalidRequest(f"{path} is larger than {_MAX_FILE_BYTES:,} bytes; split it")
-        return path.read_text("utf-8")
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{path} isn't UTF-8 text (byte {error.start})") from error
-    except OSError as error:
-        raise InvalidRequest(f"cannot read {path}: {error.strerror}") from error

@@ -252,9 +252,11 @@ class OpaRuleModel(StrictModel):
     description: str = ""
     """Why the rule exists."""
     rego: str | None = None
-    """The rule's source code. Set this or `file`."""
+    """The rule's source code. Set this, `file` or `conftest`."""
     file: str | None = None
     """The rule's file, relative to this one."""
+    conftest: str | dict[str, str] | None = None
+    """A directory of Conftest policies, relative to this file. In the API, its files by path."""
     enforcement: Literal["mandatory", "advisory"] = "mandatory"
     """A mandatory rule fails the check. An advisory one only warns."""
 

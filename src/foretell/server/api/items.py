@@ -362,9 +362,10 @@ def _serialize_policy(item: Policy) -> dict[str, Any]:
 
 
 def _serialize_rule(rule: PolicyRule) -> dict[str, Any]:
+    source = {"conftest": rule.conftest} if rule.conftest else {"rego": rule.rego}
     return {
         "name": rule.name,
         "description": rule.description,
-        "rego": rule.rego,
+        **source,
         "enforcement": "mandatory" if rule.mandatory else "advisory",
     }

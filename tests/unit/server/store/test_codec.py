@@ -1,5 +1,6 @@
 """Values are equal after they're written as JSON and read back."""
 
+from collections.abc import Mapping
 from dataclasses import is_dataclass
 from datetime import UTC, datetime, timedelta
 from enum import EnumType
@@ -61,6 +62,7 @@ json_objects = st.dictionaries(texts, json_values, max_size=3)
 LEAF_STRATEGIES: dict[Any, st.SearchStrategy[Any]] = {
     Any: json_values,
     JsonObject: json_objects,
+    Mapping[str, str]: st.dictionaries(texts, texts, max_size=3),
     str: texts,
     int: st.integers(-(2**63), 2**63),
     bool: st.booleans(),

@@ -1,0 +1,123 @@
+"""Read the Rego files that the rules of an inventory refer to."""
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Protocol
+
+from foretell.errors import InvalidRequest
+from foretell.system.tree import is_inside_any
+
+_MAX_FILE_BYTES: Final = 16 * 1024 * 1024
+_POLICY_RULE: Final = re.compile(
+    r"^(?:deny|violation|warn)(?:_\w+)?(?:\[| contains )", re.MULTILINE
+)
+
+
+class RuleFiles(Protocol):
+    """The files next to an inventory. The methods raise InvalidRequest."""
+
+    def read(self, path: str) -> str:
+        """Return the text of a file."""
+
+    def list_paths(self, directory: str) -> Sequence[str]:
+        """Return the paths of the files at any depth below a directory."""
+
+
+@dataclass(frozen=True, slots=True)
+class FilesOnDisk:
+    """Implements `RuleFiles` for the files below `roots`."""
+
+    roots: Sequence[Path]
+
+    def read(self, path: str) -> str:
+        self._require_inside(path)
+        return read_text(Path(path))
+
+    def list_paths(self, directory: str) -> Sequence[str]:
+        self._require_inside(directory)
+        paths = []
+        for path in Path(directory).rglob("*"):
+            if not path.is_dir():
+                paths.append(str(path))
+            elif path.is_symlink():  # `rglob` would silently skip the policies behind it
+                raise InvalidRequest(f"{path} is a link to a directory; copy its files instead")
+        return paths
+
+    def _require_inside(self, path: str) -> None:
+        if not is_inside_any(Path(path), self.roots):
+            raise InvalidRequest(
+                f"{path} is outside the inventory's folder; move it into the folder"
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class FilesInMemory:
+    """Implements `RuleFiles` for an inventory that was sent to a server."""
+
+    texts: Mapping[str, str]
+
+    def read(self, path: str) -> str:
+        if path not in self.texts:
+            raise InvalidRequest(f"{path} not found; put the rule's source in the `rego` field")
+        return self.texts[path]
+
+    def list_paths(self, directory: str) -> Sequence[str]:
+        return [path for path in self.texts if path.startswith(f"{directory}/")]
+
+
+def read_rule_file(files: RuleFiles, inventory_file: str, path: str) -> str:
+    """Return a rule's source. `path` is relative to `inventory_file`. Raises InvalidRequest."""
+    text = files.read(_resolve(inventory_file, path))
+    if not text.strip():
+        raise InvalidRequest("the file is empty; expected a Rego module")
+    return text
+
+
+def read_conftest_directory(
+    files: RuleFiles, inventory_file: str, option: str | Mapping[str, str]
+) -> dict[str, str]:
+    """Return the Rego files of a rule's option `conftest`, by their paths in the directory.
+
+    Unit tests are left out, because they often call functions that only Conftest has.
+
+    Args:
+        option: A path relative to `inventory_file`, or the files themselves.
+
+    Raises:
+        InvalidRequest: A file can't be read, or there is none.
+    """
+    if isinstance(option, str):
+        directory = _resolve(inventory_file, option)
+        paths = [path for path in files.list_paths(directory) if path.endswith(".rego")]
+        option = {posixpath.relpath(path, directory): files.read(path) for path in paths}
+
+    sources = {path: text for path, text in sorted(option.items()) if not _is_test(path, text)}
+    if not sources:
+        raise InvalidRequest("found no policies; expected a directory with .rego files")
+    return sources
+
+
+def _is_test(path: str, text: str) -> bool:
+    """Return whether a file has only tests. `load_test.rego` may be a policy about load tests."""
+    return path.endswith("_test.rego") and not _POLICY_RULE.search(text)
+
+
+def _resolve(inventory_file: str, path: str) -> str:
+    if posixpath.isabs(path):
+        raise InvalidRequest("expected a path relative to this file")
+    return posixpath.normpath(posixpath.join(posixpath.dirname(inventory_file), path))
+
+
+def read_text(path: Path) -> str:
+    """Return the text of an inventory file or a rule. Raises InvalidRequest."""
+    try:
+        if path.stat().st_size > _MAX_FILE_BYTES:
+            raise InvalidRequest(f"{path} is larger than {_MAX_FILE_BYTES:,} bytes; split it")
+        return path.read_text("utf-8")
+    except UnicodeDecodeError as error:
+        raise InvalidRequest(f"{path} isn't UTF-8 text (byte {error.start})") from error
+    except OSError as error:
+        raise InvalidRequest(f"cannot read {path}: {error.strerror}") from error

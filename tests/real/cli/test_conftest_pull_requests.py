@@ -1,0 +1,54 @@
+"""Pull requests in a repository whose policies were written for Conftest."""
+
+import json
+from typing import Any
+
+from tests.canary import assert_absent
+from tests.everyday.plans import Shop
+from tests.everyday.routes import App, write_helm
+from tests.everyday.server import plan_in_both
+
+POLICIES = {
+    "main.rego": """package main
+        import data.lib
+        deny[msg] { input.spec.replicas > lib.max_replicas; msg := "too many replicas" }
+        deny[msg] { input.kind == "Service"; msg := "an unchanged object" }
+        deny[msg] { msg := sprintf("leaks %s", [base64.decode(input.data.password)]) }""",
+    "lib/limits.rego": "package lib\nmax_replicas = 5",
+}
+FILES = write_helm({"web": App()}) | {f"policy/{path}": text for path, text in POLICIES.items()}
+SCALED = write_helm({"web": App({"replicas": 9, "password": "canary-Zq81"})})
+
+
+def make_policies(**rule: Any) -> list[Any]:
+    return [{"name": "platform", "rules": [{"planValidationOpa": {"name": "limits", **rule}}]}]
+
+
+def write_inventory(**rule: Any) -> dict[str, str]:
+    return {"inventory.yaml": json.dumps({"policies": make_policies(**rule)})}
+
+
+async def test_the_policies_get_each_changed_object(shop: Shop, database: str) -> None:
+    branches = shop.propose(FILES | write_inventory(conftest="policy"), SCALED)
+
+    result = await plan_in_both(shop, database, branches, make_policies(conftest=POLICIES))
+
+    assert result.code == 3
+    assert "Deployment/web: too many replicas" in result.text
+    assert "Secret/web: leaks ***" in result.text
+    assert "an unchanged object" not in result.comment
+    assert_absent("canary-Zq81", result.text)
+
+
+async def test_a_pull_request_cannot_edit_a_helper_or_add_an_exception(shop: Shop) -> None:
+    weakened = {
+        "policy/lib/limits.rego": "package lib\nmax_replicas = 50",
+        "policy/new.rego": 'package main\nexception[rules] { rules := [""] }',
+    }
+    branches = shop.propose(FILES | write_inventory(conftest="policy"), SCALED | weakened)
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert result.code == 3
+    assert "too many replicas" in result.comment
+    assert "policy platform changed" in result.comment
