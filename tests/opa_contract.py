@@ -182,6 +182,9 @@ deny contains "a key at the top" if {
 	input.changes[_].kind == "Secret" # did you mean `input.manifest.changes`
 	input.manifests.has_changes # did you mean 'manifest'?
 	input.dangerous # the input has no `dangerous`
+	input.kind == "Pod" # set the option `conftest`
+	input.resource_changes[index].type # set the option `conftest`
+	input.cr.proposed.spec # `input.cr.proposed` is a list
 }
 
 deny contains "in every kind of expression" if {
@@ -195,7 +198,7 @@ deny contains "in every kind of expression" if {
 
 f(x) := "a" if x.spec else := "b" if input.resource.labels # `input.resource` has no `labels`
 """
-"""Each comment is a substring of the warning that is expected for its line."""
+"""Each comment is a substring of the error that is expected for its line."""
 
 POSSIBLE_PATHS = {
     "content that agents, inventories and requests choose": """\
@@ -281,7 +284,7 @@ class OpaContract:
     async def test_each_rule_has_a_verdict_in_the_order_of_the_rules(self, opa: Opa) -> None:
         rules = [
             make_rule('package b\ndeny contains "1"', "z"),
-            make_rule("package main\ndeny contains input.nothing", "a", mandatory=False),
+            make_rule("package main\ndeny contains input.resource.name", "a", mandatory=False),
             make_rule('package b\ndeny contains "1"', "m"),
         ]
         verdicts = await opa.evaluate(rules, INPUT)
@@ -308,8 +311,8 @@ class OpaContract:
         ]
 
     async def test_each_evaluation_has_its_own_input(self, opa: Opa) -> None:
-        rule = make_rule("package main\ndeny contains input.word")
-        verdicts = [(await opa.evaluate([rule], {"word": word}))[0] for word in ("a", "b")]
+        rule = make_rule("package main\ndeny contains input.agent_type")
+        verdicts = [(await opa.evaluate([rule], {"agent_type": word}))[0] for word in ("a", "b")]
         assert [verdict.denials for verdict in verdicts] == [(Denial("a"),), (Denial("b"),)]
         (verdict,) = await opa.evaluate([rule], {})
         assert verdict.status is VerdictStatus.PASSED
@@ -320,18 +323,18 @@ class OpaContract:
         assert verdict.status is VerdictStatus.ERRORED
         assert "JSON" in verdict.message
 
-    async def test_an_undefined_reference_causes_a_warning_at_its_line(self, opa: Opa) -> None:
-        warnings = await opa.check([make_rule(UNDEFINED_PATHS)])
+    async def test_an_undefined_reference_is_an_error_at_its_line(self, opa: Opa) -> None:
+        with pytest.raises(InvalidRequest) as raised:
+            await opa.check([make_rule(UNDEFINED_PATHS)])
+        errors = raised.value.problems
         expected = {
             f"policy/rule:{number}": line.partition("# ")[2]
             for number, line in enumerate(UNDEFINED_PATHS.splitlines(), 1)
             if "# " in line
         }
-        assert {warning.where for warning in warnings} == expected.keys()
+        assert {error.where for error in errors} == expected.keys()
         for location, message in expected.items():
-            assert any(
-                warning.where == location and message in warning.message for warning in warnings
-            )
+            assert any(error.where == location and message in error.message for error in errors)
 
     @pytest.mark.parametrize("rego", POSSIBLE_PATHS.values(), ids=POSSIBLE_PATHS)
     async def test_a_possibly_defined_reference_causes_no_warning(

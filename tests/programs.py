@@ -24,5 +24,5 @@ def find_program(program: Program) -> Path:
         pytest.skip(error.message)
 
 
-def make_opa(executable: Path, limits: Limits = LIMITS) -> Opa:
-    return Opa(Programs(Settings(opa=executable)), limits)
+def make_opa(executable: Path, limits: Limits = LIMITS, *, has_plugins: bool = False) -> Opa:
+    return Opa(Programs(Settings(opa=executable)), limits, has_plugins=has_plugins)

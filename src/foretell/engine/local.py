@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from foretell.engine.agent.interface import Agents, AgentTools
-from foretell.engine.agent.registry import GROUP, Registry
+from foretell.engine.agent.registry import GROUP, Registry, has_plugin_agents
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
 from foretell.inventory.secrets import SecretResolver
@@ -95,7 +95,7 @@ async def open_runner(
         if has_rules:
             from foretell.policy.opa import Opa
 
-            validator = Opa(tools.programs)
+            validator = Opa(tools.programs, has_plugins=has_plugin_agents())
         installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
         agents = await stack.enter_async_context(Registry(tools, installed))
         yield make_runner(settings, tools, agents, validator)

@@ -30,6 +30,7 @@ class PlannedChange:
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
     the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,
     `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
+    If a pull request changes the policies, `head_policies` has those that apply after its merge.
     """
 
     base: Source
@@ -45,6 +46,7 @@ class PlannedChange:
     compare: CompareSettings
     assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
+    head_policies: Sequence[Policy] = ()
     proposals: Mapping[str, tuple[str, Any]] | None = None
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
 

@@ -105,6 +105,8 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         all_inputs = _apply_base_config(
             all_inputs, configs.approved, files, current, has_other_changes
         )
+
+    changes_policies = current.inventory.policies != proposed.inventory.policies
     return PlannedChange(
         base=files.base,
         head=files.head,
@@ -113,6 +115,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         workspace=current.workspace,
         all_inputs=all_inputs,
         policies=current.inventory.policies,
+        head_policies=proposed.inventory.policies if changes_policies else (),
         questions=configs.planned.questions,
         origin=files.origin,
         discovery=current.discovery.model_dump(

@@ -1,10 +1,11 @@
 """Find references to parts of the policy input that never exist.
 
-Such a reference is undefined in Rego, which isn't an error: the rule denies nothing, and passes.
+Such a reference is undefined in Rego, which OPA accepts: the rule would deny nothing, and pass.
 """
 
 import difflib
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
@@ -27,34 +28,61 @@ from foretell.policy.input import MANIFEST_KINDS, make_policy_input
 from foretell.policy.rego import Module, Reference, RefPath, Segment
 from foretell.text.diff.fields import FieldAction, FieldChange
 
+CONFTEST_HINT = "If the rule was written for Conftest, set the option `conftest` to its directory"
+
 _TYPO_SIMILARITY = 0.75
+_CONFTEST_KEYS = frozenset(
+    {
+        *("apiVersion", "kind", "metadata", "spec"),
+        *("resource_changes", "resource_drift", "output_changes", "planned_values", "prior_state"),
+    }
+)
+"""Top-level keys of a Kubernetes object or a Terraform plan, which no plug-in's kind would use."""
 
 
-def find_undefined_paths(module: Module) -> Iterator[tuple[Reference, str]]:
-    """Yield each reference to a field of `input` that never exists, with an explanation."""
+@dataclass(frozen=True, slots=True)
+class UndefinedPath:
+    """A reference to a field that no built-in agent produces.
+
+    Attributes:
+        may_be_plugin_kind: It looks like a typo, but a plug-in could have a kind of that name, as
+            in `input.manifests.changes`.
+    """
+
+    reference: Reference
+    explanation: str
+    may_be_plugin_kind: bool
+
+
+def find_undefined_paths(module: Module) -> Iterator[UndefinedPath]:
+    """Yield the references to missing fields of `input`, except those to a plug-in's kind."""
     if module.replaces_input:
         return
+
     references = [item for item in module.references if item.path[:1] == ("input",)]
-    plugin_kinds = {item.path[:2] for item in references if _may_read_plugin_kind(item.path)}
+    plugin_kinds = {item.path[:2] for item in references if _reads_plugin_kind(item.path)}
     for reference in references:
         path = reference.path
-        if path in plugin_kinds or _may_read_plugin_kind(path):
+        if path in plugin_kinds or _reads_plugin_kind(path):
             continue
-        if reason := _explain_undefined(reference):
-            yield reference, reason
+        if explanation := _explain_undefined(reference):
+            yield UndefinedPath(reference, explanation, _fits_plugin_kind(path))
 
 
-def _may_read_plugin_kind(path: RefPath) -> bool:
-    """Return whether a path such as `input.pulumi.changes` may read the kind of a plug-in.
-
-    Such a kind can have any name, but it has the fields of every kind. A name that is close to one
-    of ours, such as `manifests`, is taken for a typo.
-    """
-    if len(path) < 3:
+def _fits_plugin_kind(path: RefPath) -> bool:
+    """Return whether a plug-in could define a path. Its kind has any name, but the usual fields."""
+    example = _make_example_input()
+    if path[1] in example or path[1] in _CONFTEST_KEYS:
         return False
-    example, (_, key, field, *_) = _make_example_input(), path
-    has_field_of_kind = field is None or field in example[PLAN_KIND]
-    return has_field_of_kind and not _find_similar(str(key), [*example, *example[PLAN_KIND]])
+    return len(path) == 2 or not isinstance(path[2], str) or path[2] in example[PLAN_KIND]
+
+
+def _reads_plugin_kind(path: RefPath) -> bool:
+    """Return whether a path is evidently meant for a plug-in, as `input.pulumi.changes` is."""
+    if len(path) < 3 or isinstance(path[2], int) or not _fits_plugin_kind(path):
+        return False
+    example = _make_example_input()
+    return not _find_similar(str(path[1]), [*example, *example[PLAN_KIND]])
 
 
 def _find_similar(key: str, names: Iterable[str]) -> str:
@@ -67,7 +95,7 @@ def _explain_undefined(reference: Reference) -> str:
     """Explain why the reference is never defined.
 
     Returns "" if it may be defined. Also returns "" for `x.name` after `x := input.resource.typo`,
-    because the assignment already gets the warning.
+    because the assignment is already reported.
     """
     path = reference.path
     values: Sequence[Any] = [_make_example_input()]
@@ -92,6 +120,8 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
     # After `x := input.KEY`, report the assignment, and not each use of `x`.
     if reference.variable_path_length >= 2:
         return ""
+    if key in _CONFTEST_KEYS:
+        return f"the input has no `{key}`. {CONFTEST_HINT}"
     if not _find_similar(str(key), example) and (
         field := _find_similar(str(key), example[PLAN_KIND])
     ):
@@ -99,9 +129,13 @@ def _explain_missing_top_level_key(reference: Reference) -> str:
             f"the input has no `{key}`: did you mean `input.manifest.{field}`, or for Terraform "
             f"`input.plan.{field}`?"
         )
+
+    suggestion = suggest(str(key), [*example])
+    if not suggestion.endswith("?"):
+        suggestion += "."
     return (
         f"the input has no `{key}` (the planned state is in `input.manifest.proposed` or "
-        f"`input.plan.proposed`): {suggest(str(key), [*example])}"
+        f"`input.plan.proposed`): {suggestion} {CONFTEST_HINT}"
     )
 
 

@@ -15,7 +15,7 @@ from foretell.errors import InvalidRequest, Problem, ProgramUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.conftest_rules import ConftestRules
-from foretell.policy.input_paths import find_undefined_paths
+from foretell.policy.input_paths import CONFTEST_HINT, find_undefined_paths
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, Reference, read_module
 from foretell.policy.result import RuleResult, parse_rule_result
 from foretell.policy.runtime import (
@@ -44,9 +44,15 @@ class Inspection:
 
 
 class Opa:
-    """Implements `Validator` with OPA. Use it in one event loop."""
+    """Implements `Validator` with OPA. Use it in one event loop.
 
-    def __init__(self, programs: Programs, limits: Limits = LIMITS) -> None:
+    Set `has_plugins` if third-party agents are installed, whose kinds can have any name.
+    """
+
+    def __init__(
+        self, programs: Programs, limits: Limits = LIMITS, *, has_plugins: bool = False
+    ) -> None:
+        self._has_plugins = has_plugins
         self._cli = OpaCli(programs, limits)
         self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
@@ -84,8 +90,13 @@ class Opa:
         if len(self._failed_sources) >= _MAX_CACHED_RULES:
             self._failed_sources.clear()
         try:
-            return _inspect_module(await self.compile(rego))
+            return _inspect_module(await self.compile(rego), has_plugins=self._has_plugins)
         except EvaluationFailed as error:
+            if error.suggests_rego_v0:
+                first = error.errors[0]
+                return Inspection(
+                    None, [RegoError(first.line, f"{first.message}. {CONFTEST_HINT}")]
+                )
             return Inspection(None, error.errors)
 
     async def compile(self, rego: str, *dependencies: str) -> Module:
@@ -196,7 +207,7 @@ class Opa:
         return await self._evaluate_batches([[module] for module in modules], input_json)
 
 
-def _inspect_module(module: Module) -> Inspection:
+def _inspect_module(module: Module, *, has_plugins: bool) -> Inspection:
     """Check that a module has a `deny` or `warn` rule, and no undefined references."""
     errors = []
     if not module.deny_rules and not module.warn_rules:
@@ -206,10 +217,14 @@ def _inspect_module(module: Module) -> Inspection:
             name = ".".join(key for key in reference.literal_path if isinstance(key, str))
             message = f"{name} is undefined: a rule can read `input` and its own package only"
             errors.append(RegoError(module.find_line(reference), message))
-    warnings = {
-        RegoError(module.find_line(reference), reason)
-        for reference, reason in find_undefined_paths(module)
-    }
+
+    warnings = []
+    for undefined in find_undefined_paths(module):
+        problem = RegoError(module.find_line(undefined.reference), undefined.explanation)
+        if has_plugins and undefined.may_be_plugin_kind:
+            warnings.append(problem)
+        else:
+            errors.append(problem)
     return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
 
 

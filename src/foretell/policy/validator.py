@@ -12,7 +12,7 @@ class Validator(Protocol):
     """A policy engine."""
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
-        """Return warnings about conditions that can never be true.
+        """Return warnings about fields of the input that only a plug-in could provide.
 
         Raises InvalidRequest with file, line and cause for a rule that can't be evaluated.
         """

@@ -6,7 +6,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.agent.registry import Registry
+from foretell.engine.agent.registry import Registry, has_plugin_agents
 from foretell.engine.installation_key import verify_installation_key
 from foretell.engine.local import make_runner, make_tools
 from foretell.engine.store.interface import Store
@@ -89,7 +89,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
             Registry(tools) as agents,
             open_github(settings, store.rate_limiter, store.clock, record_github_failure) as github,
         ):
-            validator = Opa(tools.programs)
+            validator = Opa(tools.programs, has_plugins=has_plugin_agents())
             runner = make_runner(settings, tools, agents, validator)
             tasks = Tasks(
                 store=store,

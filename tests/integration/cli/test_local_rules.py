@@ -101,7 +101,7 @@ policies:
 """
 
 
-def test_a_local_plan_saves_the_input_of_rules_and_warns_about_missing_fields(
+def test_a_local_plan_saves_the_input_of_rules_and_fails_for_a_missing_field(
     tmp_path: Path,
     cache_with_opa: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -114,7 +114,7 @@ def test_a_local_plan_saves_the_input_of_rules_and_warns_about_missing_fields(
     repository.mkdir()
     monkeypatch.chdir(repository)
     commit(repository, INVENTORY + POLICY_WITH_UNKNOWN_FIELD)
-    assert run(["plan", "--local", "--policy-input", str(rules)]) == 0
+    assert run(["plan", "--local", "--policy-input", str(rules)]) == 1
     stderr = capsys.readouterr().err
     assert "warning: guard/regions:2: rego: `input.resource` has no `region`" in stderr
     (file,) = rules.iterdir()

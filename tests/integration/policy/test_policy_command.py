@@ -126,7 +126,7 @@ def test_check_of_an_inventory_reads_only_the_rules_that_it_uses(
     assert capsys.readouterr().out.startswith("1 rule is valid\npolicy guard: ")
 
 
-def test_check_warns_about_a_reference_that_no_input_has(
+def test_check_rejects_a_reference_that_no_input_has(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """It's undefined in Rego, so the rule would never deny anything."""
@@ -135,11 +135,9 @@ def test_check_warns_about_a_reference_that_no_input_has(
         'package main\n\ndeny contains "too many" if {\n'
         "\tsome change in input.manifest.changes\n\tchange.after.spec.replicas > 5\n}\n"
     )
-    assert run(["policy", "check", str(rule)]) == 0
-    output = capsys.readouterr()
-    assert output.out == "1 rule is valid\n"
-    assert output.err == (
-        f"warning: {rule}:5: rego: `input.manifest.changes[_].after` is a list and has no `spec`: "
+    assert run(["policy", "check", str(rule)]) == 1
+    assert capsys.readouterr().err.endswith(
+        f"{rule}:5: rego: `input.manifest.changes[_].after` is a list and has no `spec`: "
         "iterate over it with `some … in`\n"
     )
 

@@ -54,16 +54,21 @@ async def test_a_saved_rule_is_evaluated(harness: PolicyHarness) -> None:
     assert [verdict.status.value for verdict in report.targets[0].verdicts] == ["denied"]
 
 
-async def test_saving_returns_warnings(harness: PolicyHarness) -> None:
-    rule = 'package main\ndeny contains "no" if input.enviroment.name == "production"'
+async def test_saving_warns_about_a_kind_that_only_a_plugin_could_have(
+    harness: PolicyHarness, opa_program: Path
+) -> None:
+    harness.validator = make_opa(opa_program, has_plugins=True)
+    rule = 'package main\ndeny contains "no" if input.manifests.has_changes'
     items = {"deployments": [{"name": "Web"}], "policies": [{"name": "guard", **_make_body(rule)}]}
     await harness.save_inventory(["case"])
     async with PolicyApi(harness).open_client("admin") as client:
         response = await client.put(f"{PATH}/inventory", json=items)
+        single = await client.put(f"{PATH}/policies/other", json=_make_body(rule))
+    assert "did you mean 'manifest'?" in single.headers["Warning"]
     assert response.status_code == 200, response.text
     (warning,) = response.json()["warnings"]
     assert (warning["where"], warning["field"]) == ("guard/r:2", "rego")
-    assert "did you mean 'environment'?" in warning["message"]
+    assert "did you mean 'manifest'?" in warning["message"]
 
 
 async def test_rules_cannot_be_saved_without_opa(harness: PolicyHarness) -> None:

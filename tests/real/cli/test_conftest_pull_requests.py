@@ -52,3 +52,33 @@ async def test_a_pull_request_cannot_edit_a_helper_or_add_an_exception(shop: Sho
     assert result.code == 3
     assert "too many replicas" in result.comment
     assert "policy platform changed" in result.comment
+
+
+NEVER_FIRES = 'package main\ndeny contains "no" if input.kind == "Deployment"'
+
+
+async def test_a_native_rule_that_can_never_fire_blocks_a_change(shop: Shop) -> None:
+    repair = write_inventory(conftest="policy")
+    branches = shop.propose(FILES | write_inventory(rego=NEVER_FIRES), SCALED | repair)
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert (result.code, result.risk) == (1, "blocked")
+    assert "written for Conftest" in result.comment
+
+
+async def test_a_pull_request_that_only_repairs_the_rule_passes(shop: Shop) -> None:
+    repair = write_inventory(conftest="policy")
+    branches = shop.propose(FILES | write_inventory(rego=NEVER_FIRES), repair)
+
+    assert (await shop.plan_pull_request(branches, "--no-validate")).code == 0
+
+
+async def test_a_repair_whose_rule_is_still_invalid_fails(shop: Shop) -> None:
+    repair = write_inventory(rego=NEVER_FIRES.replace("kind", "cr.proposed.kind"))
+    branches = shop.propose(FILES | write_inventory(rego=NEVER_FIRES), repair)
+
+    result = await shop.plan_pull_request(branches, "--no-validate")
+
+    assert (result.code, result.risk) == (1, "blocked")
+    assert "platform/limits:2" in result.comment

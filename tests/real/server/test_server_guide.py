@@ -174,8 +174,9 @@ async def test_a_request_gets_exactly_the_commit_that_it_names(shop: Shop) -> No
     assert await plan(tag="main", metadata={"commit": head}) == (branches.main, [])
 
 
-async def test_a_single_policy_with_a_typo_gets_a_warning(shop: Shop) -> None:
+async def test_a_single_policy_with_a_typo_is_rejected(shop: Shop) -> None:
     rego = 'package guard\ndeny contains "no" if input.hasChanges'
     policy = {"rules": [{"planValidationOpa": {"name": "frozen", "rego": rego}}]}
     response = await shop.server.client.put("/v1/workspaces/shop/policies/guard", json=policy)
-    assert "input.manifest.has_changes" in response.headers["Warning"]
+    assert response.status_code == 422
+    assert "input.manifest.has_changes" in response.json()["errors"][0]["message"]

@@ -1,6 +1,7 @@
 """`foretell plan --local --comment`: plan the pull request of a CI job. See `publish.py` too."""
 
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.progress import ProgressCallback
 from foretell.discovery.revisions import find_inventory
+from foretell.engine.agent.registry import has_plugin_agents
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
@@ -19,12 +21,15 @@ from foretell.gate.local import locate_inventory, make_missing_inventory_error, 
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Source
+from foretell.model.inventory import Policy
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.model.summary import PlanReport
+from foretell.model.verdict import list_rules
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.ids import new_id
+from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.sources import Sources
@@ -50,10 +55,11 @@ async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallbac
         if isinstance(unwrap(error), ForetellError | OSError):
             raise
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
-        return _make_failed_report(job, f"internal error ({name_type(error)}). {BUG_NOTICE}")
+        message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
+        return _make_failed_report(job, message, PlanReason.INTERNAL)
 
 
-def _make_failed_report(job: CiJob, message: str) -> CommitReport:
+def _make_failed_report(job: CiJob, message: str, reason: PlanReason | None = None) -> CommitReport:
     now = SystemClock().now()
     plan = PlanReport(
         id=PlanId(new_id()),
@@ -65,7 +71,7 @@ def _make_failed_report(job: CiJob, message: str) -> CommitReport:
         status=PlanStatus.FAILED,
         created_at=now,
         expires_at=now,
-        reason=PlanReason.INTERNAL,
+        reason=reason,
         message=message,
     )
     return CommitReport(plan.tag, (plan,), risk=Risk.BLOCKED)
@@ -135,7 +141,22 @@ async def plan_job(
         from foretell.merges.overrides import digest_change  # slow to import
 
         report = replace(report, change_digest=digest_change(changes, job.ref.sha))
+    elif change.head_policies and not options.only_agent:
+        try:
+            await _validate_rules(change.head_policies, settings)
+        except InvalidRequest as error:
+            problems = "; ".join(map(str, error.problems))
+            message = f"the rules of this pull request are invalid: {problems}"
+            return _make_failed_report(job, message)
     return replace(report, base=base.revision, files_url=job.files_url)
+
+
+async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> None:
+    """Raise InvalidRequest for a broken rule, which would block all changes once it's merged."""
+    from foretell.policy.opa import Opa  # slow to import
+
+    opa = Opa(Programs(settings), has_plugins=has_plugin_agents())
+    await opa.check([rule for policy in policies for rule in list_rules(policy)])
 
 
 async def _find_revisions(

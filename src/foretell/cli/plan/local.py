@@ -1,7 +1,6 @@
 """`foretell plan --local`: compare two revisions of a repository, without a server."""
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -130,8 +129,14 @@ def _create_policy_input_folder(folder: Path) -> None:
 
 
 async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy]) -> None:
-    """Warn about rules that can never deny anything. The report already shows rule errors."""
+    """Print the problems of the rules. The report has errors only for affected targets."""
     for rule in (rule for policy in policies for rule in list_rules(policy)):
-        with suppress(InvalidRequest, ProgramUnusable):
-            for warning in await validator.check([rule]):
-                typer.echo(f"warning: {warning}", err=True)
+        try:
+            problems = await validator.check([rule])
+        except InvalidRequest as error:
+            problems = error.problems
+        except ProgramUnusable:
+            return
+
+        for problem in problems:
+            typer.echo(f"warning: {problem}", err=True)

@@ -27,6 +27,7 @@ from foretell.cli.policy.inputs import (
     record_examples,
 )
 from foretell.cli.repository import add_discovered_items
+from foretell.engine.agent.registry import has_plugin_agents
 from foretell.engine.validate import evaluate_rules
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory, load_inventory, make_policy_scope
@@ -65,15 +66,15 @@ DEFAULT_FILES = [Path("inventory.yaml")]
 
 
 def _make_opa() -> Opa:
-    return Opa(Programs(read_settings()))
+    return Opa(Programs(read_settings()), has_plugins=has_plugin_agents())
 
 
 @app.command("check")
 def check(files: Files = DEFAULT_FILES) -> None:
     """Compile rules, and list the targets of policies.
 
-    Shows errors with their line, and exits with 1. Warns about references to unknown input
-    fields, because such a rule never denies anything.
+    Shows errors with their line, and exits with 1. A reference to an unknown input field is
+    an error, because such a rule never denies anything.
 
     Examples:
 

@@ -79,6 +79,11 @@ class Registry:
             )
 
 
+def has_plugin_agents() -> bool:
+    """Return whether another package has installed an agent."""
+    return any(not point.module.startswith("foretell.") for point in find_entry_points(GROUP))
+
+
 def _format_entry_point(entry_point: EntryPoint) -> str:
     return f"{entry_point.name} = {entry_point.value}"
 
