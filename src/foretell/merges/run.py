@@ -35,7 +35,6 @@ from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.terraform.execution.approved import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
 from foretell.terraform.plan.hash import EMPTY_HASH
-from foretell.terraform.plan.remainder import ChangePattern
 from foretell.text.wording import join_names
 
 T = TypeVar("T")
@@ -67,8 +66,8 @@ class ApplyRun:
     _comment_ids: dict[int, int | None] = field(default_factory=dict)
     _open_applies: dict[str, str] = field(default_factory=dict)
     _failed_applies: dict[str, FailedApply] = field(default_factory=dict)
-    _started: dict[str, FailedApply] = field(default_factory=dict)
-    """What to remember about each apply of this run, should it fail."""
+    _started: dict[str, PlanDigests] = field(default_factory=dict)
+    """The approved plan of each apply that this run has started."""
     _keeping_outputs: set[str] = field(default_factory=set)
     """The stacks that aren't applied yet, but whose plans change no output."""
 
@@ -168,7 +167,9 @@ class ApplyRun:
         if result.is_finished or result.is_state_saved:
             self._open_applies[name] = "" if result.is_finished else permit.cut_off_apply
         if result.is_state_saved and name in self._started:
-            self._failed_applies[name] = self._started[name]
+            self._failed_applies[name] = FailedApply(
+                self._started[name].approval, merge.receipts[name] + 1, result.remaining
+            )
         return replace(result, plan=self._outcomes[name].plan)
 
     async def _plan_ahead(
@@ -211,8 +212,10 @@ class ApplyRun:
         other = merge.overtaken_by.get(name)
         if permit.cut_off_apply:
             reason = _CUT_OFF
+        elif permit.begun and not permit.begun_patterns:
+            reason = "it's unknown which changes the failed apply has completed"
         elif permit.begun:
-            reason = "the failed apply has left other changes than the approved ones"
+            reason = "its plan has other changes than those that the failed apply didn't complete"
         elif other and not receipts and merge.approvals.differs_only_in_files(name, plan.digests):
             reason = (
                 f"its changes are the reviewed ones, but pull request {other} changed its files"
@@ -223,12 +226,10 @@ class ApplyRun:
         waiting = self._waiting[name] = WaitingPlan(name, receipts, reason, plan, is_removed)
         return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
 
-    async def _announce(
-        self, name: str, merge: Merge, plan: PlanDigests, patterns: tuple[ChangePattern, ...]
-    ) -> None:
+    async def _announce(self, name: str, merge: Merge, plan: PlanDigests) -> None:
         """Record that an apply starts, so that the next run knows if this one is killed."""
         await self._use_up_approvals(name, merge)  # if this fails, nothing is applied
-        self._started[name] = FailedApply(plan.approval, merge.receipts[name] + 1, patterns)
+        self._started[name] = plan
         is_posted = any(item.plan == plan for item in merge.approvals.confirmed)
         label = make_code(name, plan) if is_posted else "as reviewed"
         self._outcomes[name] = StackProgress(StackState.RUNNING, plan=label)

@@ -8,6 +8,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from foretell.errors import InvalidRequest
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.remainder import ChangePattern
 
 Graph = Mapping[str, Collection[str]]
 """The names of the stacks that come before each stack."""
@@ -39,6 +40,8 @@ class StackProgress:
     is_state_saved: bool = False
     plan: str = ""
     """Names the plan that the run has applied, has tried to apply, or asks to approve."""
+    remaining: tuple[ChangePattern, ...] = ()
+    """After a failure, the changes that are known not to have completed."""
 
     @property
     def is_finished(self) -> bool:

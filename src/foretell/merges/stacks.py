@@ -49,6 +49,7 @@ from foretell.terraform.execution.approved import (
 )
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.progress import LOCK_ERROR
 from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
 from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.agent import TerraformAgent
@@ -63,7 +64,6 @@ from foretell.terraform.terragrunt.copy import EXCLUDED, UNSUPPORTED
 from foretell.text.wording import join_names
 
 _MAX_LISTED: Final = 15
-_LOCK_ERROR: Final = "Error acquiring the state lock"
 _LOCK_HINT: Final = (
     "The state is locked, by a running apply or by one that was killed. If none is running, "
     "import the resources that it created but didn't save, release the lock with `force-unlock ID` "
@@ -222,7 +222,8 @@ class StackApplier:
             return StackProgress(StackState.FAILED, error.message)
         if outcome.unapproved:
             return _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
-        return describe_result(outcome.result, outcome.completed)
+        progress = describe_result(outcome.result, outcome.completed)
+        return replace(progress, remaining=outcome.remaining)
 
     async def _run(
         self, target: MergedTarget, prepared: PreparedSide, permit: ApplyPermit
@@ -311,7 +312,7 @@ def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackPr
             return StackProgress(StackState.GUESSED, error.tail)
         if error.step == EXCLUDED:
             return StackProgress(StackState.SKIPPED, error.tail)
-        hint = _LOCK_HINT if _LOCK_ERROR in error.tail else ""
+        hint = _LOCK_HINT if LOCK_ERROR in error.tail else ""
         if error.kind is ErrorKind.INTERRUPTED:
             hint = f"The job was stopped during the step {error.step}."
         done = f"Done before the error: {join_names(completed, _MAX_LISTED)}" if completed else ""

@@ -286,8 +286,13 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert "The cloud is down." in shop.run("apply", 1)
     assert re.search(r"Done before the error: .*first \(creation\)", github.read(1)[1])
     admin = broken.rename(folder / "admin")
-    assert "the failed apply has left other changes" in shop.run("apply", 2)
+    assert "its plan has other changes than those" in shop.run("apply", 2)
     admin.unlink()
+    partly_applied = state.read_text()
+    state.write_text(before)  # a rollback restores `old`
+    assert "its plan has other changes than those" in shop.run("apply", 2)
+    assert state.read_text() == before
+    state.write_text(partly_applied)
     assert "Applied: 1 added, 0 changed, 0 destroyed" in shop.run("apply")
 
     state.write_text(before)

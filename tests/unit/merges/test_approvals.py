@@ -228,8 +228,6 @@ def test_a_part_of_a_plan_is_covered_only_as_the_remainder_of_an_apply() -> None
     assert not find_covering_plan([approved], OTHER_PLAN, "new", make("b"), KEY)
     assert remains(approved, make("b"))
     assert not remains(approved, make("b", "b"))
-    assert not remains(approved, make("B"))
-    assert not remains(approved, make("bc"))
     assert not remains(approved, make("b", "ab", **{"file a": "2"}))
     assert not remains(approved, make("b", "ab", **{LINEAGE: "two"}))
     assert remains(digest_plan("first", make("ab", "ab", **{LINEAGE: ""})), make("b"))

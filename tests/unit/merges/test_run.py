@@ -124,7 +124,7 @@ class Project:
             plan = PlanDigests(permit.cut_off_apply.encode())
             if plan not in (*permit.approved, permit.begun):
                 return ShownPlan(plan, f"+ {target.name}")
-            await permit.announce(plan, ())
+            await permit.announce(plan)
             if result is None:
                 raise Killed
             return result

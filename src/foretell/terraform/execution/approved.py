@@ -30,6 +30,7 @@ from foretell.terraform.execution.operations import (
     Runner,
     RunRequest,
 )
+from foretell.terraform.execution.progress import ApplyProgress
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.hcl import format_backend_config
@@ -103,9 +104,9 @@ class ApplyPermit:
     approved: Sequence[PlanDigests]
     begun: PlanDigests | None
     cut_off_apply: str
-    announce: Callable[[PlanDigests, tuple[ChangePattern, ...]], Awaitable[None]]
+    announce: Callable[[PlanDigests], Awaitable[None]]
     begun_patterns: Sequence[ChangePattern] = ()
-    """Those of the plan whose apply has failed."""
+    """The changes of `begun` that didn't complete."""
     overridden_plan: PlanDigests | None = None
     overridden_denials: Collection[str] = ()
     """The digests of the denials that people have overridden, for `overridden_plan` only."""
@@ -168,6 +169,8 @@ class ApplyOutcome:
     plan: ParsedPlan | None = None
     unapproved: UnapprovedPlan | None = None
     completed: Sequence[str] = ()
+    remaining: tuple[ChangePattern, ...] = ()
+    """After a failed apply, the changes that are known not to have completed."""
 
 
 async def apply_approved(
@@ -210,10 +213,11 @@ async def apply_approved(
         result = reviewer.check_result(await runner.execute())
         return ApplyOutcome(
             result,
-            reviewer.differences,
-            reviewer.refused_plan,
-            reviewer.unapproved,
-            runner.completed,
+            differences=reviewer.differences,
+            plan=reviewer.refused_plan,
+            unapproved=reviewer.unapproved,
+            completed=runner.completed,
+            remaining=reviewer.list_remaining(result, runner.progress),
         )
 
 
@@ -280,6 +284,7 @@ class _ApprovalReviewer:
     differences: Sequence[str] = ()
     unapproved: UnapprovedPlan | None = None
     unit: UnitCopy | None = None
+    started_plan: ParsedPlan | None = None
 
     def compare_files(self) -> list[str]:
         """Return the files that differ from the approved ones, if a fingerprint has those."""
@@ -382,7 +387,19 @@ class _ApprovalReviewer:
         if covering is None:
             self.unapproved = UnapprovedPlan(current, plan, self.installation)
             raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
-        await permit.announce(covering, make_patterns(plan, self.apply.plan_key))
+        await permit.announce(covering)
+        self.started_plan = plan
+
+    def list_remaining(
+        self, result: RunResult, progress: ApplyProgress
+    ) -> tuple[ChangePattern, ...]:
+        """Return the changes that a failed apply didn't complete, or none if that is unknown."""
+        if self.started_plan is None or result.error is None:
+            return ()
+        completed = progress.list_completed(self.started_plan, result.error.tail)
+        if completed is None:
+            return ()
+        return make_patterns(self.started_plan, self.apply.plan_key, completed)
 
     def _list_overridden_denials(self, plan: ParsedPlan, plan_file: Path) -> Collection[str]:
         """Return the overridden denials, if this is the plan for which they were, or its rest."""
@@ -405,10 +422,8 @@ class _ApprovalReviewer:
             scope = {**scope, "apply that was cut off": permit.cut_off_apply}
         approval = compute_approval(plan, key, scope)
         fingerprint = make_fingerprint(plan, key, rules, scope)
-        matches = matches_patterns(plan, permit.begun_patterns, key)
-        covering = find_covering_plan(
-            permit.approved, permit.begun, approval, fingerprint, key, has_begun_changes=matches
-        )
+        begun = permit.begun if matches_patterns(plan, permit.begun_patterns, key) else None
+        covering = find_covering_plan(permit.approved, begun, approval, fingerprint, hmac_key=key)
         return digest_plan(approval, fingerprint), covering
 
     def check_result(self, result: RunResult) -> RunResult:

@@ -18,6 +18,7 @@ from foretell.system.confinement import Confinement
 from foretell.system.process import Supervisor
 from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
 from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.progress import ApplyProgress
 from foretell.terraform.execution.result import (
     ApplyCounts,
     ErrorKind,
@@ -187,6 +188,7 @@ class Runner:
         )
         self._plan_file = plan_folder / f"{request.operation}.tfplan"
         self._result = make_result(request.operation)
+        self.progress = ApplyProgress()
         self.completed: list[str] = []
         """What the run has done so far, such as `aws_instance.web (creation)`. It's masked."""
 
@@ -338,7 +340,9 @@ class Runner:
 
     def _log_progress(self, line: bytes) -> None:
         """Log the start of a progress line. Other output may contain secrets."""
-        if progress := _PROGRESS.match(line.decode(errors="replace")):
+        decoded = line.decode(errors="replace")
+        self.progress.read_line(decoded)
+        if progress := _PROGRESS.match(decoded):
             text = self._mask_address(progress[0])
             self._log(f"  {text}")
             if done := _COMPLETED.fullmatch(text):

@@ -85,13 +85,11 @@ def find_covering_plan(
     approval: str,
     fingerprint: Fingerprint,
     hmac_key: bytes,
-    *,
-    has_begun_changes: bool = False,
 ) -> PlanDigests | None:
     """Return the `approved` plan that equals a plan, or `begun` if the plan is what remains of it.
 
-    A remainder has some of the same changes, and leaves the same resources. `has_begun_changes`
-    says that the caller has recognized all changes, although some values have become known.
+    Pass `begun` only if each of the plan's changes is one that its apply didn't complete. This
+    function checks the other conditions: the same scope, and the same resources afterward.
     """
     current = digest_plan(approval, fingerprint)
     # An empty state has no lineage, and gets one from the first change that is applied.
@@ -103,8 +101,7 @@ def find_covering_plan(
             return plan
     if begun is None or begun.approval == current.approval:
         return begun
-    has_begun_changes |= set(current.changes) <= set(begun.changes)
-    return begun if has_begun_changes and begun.scope in scopes else None
+    return begun if begun.scope in scopes else None
 
 
 def make_fingerprint(

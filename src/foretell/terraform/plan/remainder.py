@@ -3,9 +3,12 @@
 If A was created and B failed, then B's `input = A.id` is no longer "known after apply". So an apply
 records a *pattern* of each change: which of its values are unknown, and a digest of all else. A
 later change matches if it has the same digest once those values are made unknown again.
+
+A completed change gets no pattern. If it's planned again, then somebody has undone it, for example
+by restoring a deleted database, and repeating it needs a new approval.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -33,11 +36,19 @@ class _Planned(NamedTuple):
     sensitive: Any
 
 
-def make_patterns(plan: ParsedPlan, key: bytes) -> tuple[ChangePattern, ...]:
-    """Return a pattern for each change that a failed apply of this plan can leave behind."""
+def make_patterns(
+    plan: ParsedPlan, key: bytes, completed: Collection[tuple[str, str]] = ()
+) -> tuple[ChangePattern, ...]:
+    """Return a pattern for each change that a failed apply of this plan has left behind.
+
+    Args:
+        completed: The address and action of each step that succeeded, as in `("db.old", "delete")`.
+    """
     patterns = []
     for change in select_hashed_changes(plan):
         for rest in _list_possible_rests(change):
+            if any((rest.address, action) in completed for action in rest.actions):
+                continue
             paths = {_digest(key, path) for path in _list_unknown_paths(rest.after_unknown)}
             patterns.append(_make_pattern(rest, tuple(sorted(paths)), key))
     return tuple(patterns)
@@ -55,9 +66,15 @@ def matches_patterns(plan: ParsedPlan, patterns: Iterable[ChangePattern], key: b
 
 def _list_possible_rests(change: Change) -> Iterator[Change]:
     """Yield the change itself, and the second half of a replacement."""
+    # Moves, imports and `forget` only edit the state. Terraform doesn't report all of them, so they
+    # count as completed.
+    if "forget" in change.actions:
+        return
+    change = replace(change, previous_address="", importing=None)
+
     yield change
     if change.actions == ("delete", "create"):
-        yield replace(change, actions=("create",), previous_address="")
+        yield replace(change, actions=("create",))
     elif change.actions == ("create", "delete"):
         yield Change(change.address, ("delete",), deposed="a key that the apply chooses")
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from foretell.terraform.execution.progress import LOCK_ERROR, ApplyProgress
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.remainder import make_patterns, matches_patterns
@@ -34,8 +35,9 @@ ABUSES: dict[str, dict[str, Any]] = {
 }
 
 
-def finishes(approved: Change, rest: Change) -> bool:
-    patterns = make_patterns(replace(EMPTY, changes=(approved,)), KEY)
+def finishes(approved: Change, rest: Change, *completed_actions: str) -> bool:
+    completed = [(approved.address, action) for action in completed_actions]
+    patterns = make_patterns(replace(EMPTY, changes=(approved,)), KEY, completed)
     return matches_patterns(replace(EMPTY, changes=(rest,)), patterns, KEY)
 
 
@@ -58,3 +60,47 @@ def test_a_finished_replacement_cannot_be_repeated() -> None:
     rest = replace(REST, actions=approved.actions, before=BEFORE)
     assert finishes(approved, rest)
     assert not finishes(approved, replace(rest, before=BEFORE | {"id": "b-1"}))
+
+
+@pytest.mark.parametrize("action", ["create", "update", "delete"])
+def test_a_completed_change_is_not_repeated(action: str) -> None:
+    change = replace(APPROVED, actions=(action,), before=BEFORE)
+    assert finishes(change, change)
+    assert not finishes(change, change, action)
+
+
+def test_the_completed_half_of_a_replacement_is_not_repeated() -> None:
+    approved = replace(APPROVED, actions=("delete", "create"), before=BEFORE)
+    assert finishes(approved, REST, "delete")
+    assert not finishes(approved, approved, "delete")
+
+
+@pytest.mark.parametrize(
+    "change", [Change("b", ("forget",)), Change("b", ("no-op",), previous_address="a")]
+)
+def test_a_change_that_terraform_does_not_report_counts_as_completed(change: Change) -> None:
+    assert not finishes(change, change)
+
+
+@pytest.mark.parametrize(
+    ("output", "error", "expected"),
+    [
+        ("b: Creating...", "", set()),
+        ("b: Creating...\nb: Creation complete after 1s [id=1]", "", {("b", "create")}),
+        (
+            "b: Destroying...\nb (deposed object 1a): Destruction complete after 0s",
+            "",
+            {("b", "delete")},
+        ),
+        ("", LOCK_ERROR, set()),
+        ("", "the cloud is down", None),
+        ("tofu: b: Creating...\ntofu: b: Creation complete after 1s", "", None),
+    ],
+)
+def test_completed_steps_are_known_only_from_familiar_output(
+    output: str, error: str, expected: set[tuple[str, str]] | None
+) -> None:
+    progress = ApplyProgress()
+    for line in output.splitlines():
+        progress.read_line(line)
+    assert progress.list_completed(replace(EMPTY, changes=(APPROVED,)), error) == expected
