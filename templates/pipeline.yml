@@ -83,6 +83,8 @@ spec:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH && $CI_PIPELINE_SOURCE != "schedule"
   dependencies: []
   interruptible: false
+  # A retry resumes a failed apply, so only a person may start one.
+  retry: 0
   resource_group: $[[ inputs.job-name ]]
   environment:
     name: $[[ inputs.job-name ]]/apply

@@ -60,10 +60,19 @@ class CiJob:
 
 @dataclass(frozen=True, slots=True)
 class JobTrigger:
-    """What has started a job: a comment on the pull request `number`, or else this `commit`."""
+    """What has started a job: a comment on the pull request `number`, or else this `commit`.
+
+    Attributes:
+        run_id: The workflow run or pipeline. It stays the same when the job is re-run.
+        is_rerun: Whether the CI system marks the job as a later attempt. GitLab never does.
+    """
 
     commit: str = ""
     number: int | None = None
+    comment: str = ""
+    commenter: str = ""
+    run_id: str = ""
+    is_rerun: bool = False
 
 
 class PullRequestClient(Protocol):

@@ -13,7 +13,14 @@ from typing import Final
 
 from msgspec import structs
 
-from foretell.merges.records import ApplyRecord, Approval, PlanRecord, PostedPlans, RecordSigner
+from foretell.merges.records import (
+    ApplyRecord,
+    Approval,
+    FailedApply,
+    PlanRecord,
+    PostedPlans,
+    RecordSigner,
+)
 from foretell.model.digest import digest
 from foretell.model.pull_request import (
     CommentReaction,
@@ -31,13 +38,19 @@ _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account
 
 @dataclass(frozen=True, slots=True)
 class Discussion:
-    """Foretell's comments on a pull request, and their records. `posted` is by comment id."""
+    """Foretell's comments on a pull request, and their records.
+
+    Attributes:
+        posted: The plans that were posted after the merge, by comment id.
+        report_id: The id of the comment that has `progress`.
+    """
 
     pull: MergedPullRequest
     comments: Sequence[PullRequestComment]
     plans: Sequence[tuple[PlanRecord, PullRequestComment]]
     posted: Mapping[int, Sequence[Approval]]
     progress: ApplyRecord | None
+    report_id: int | None
 
     @classmethod
     def read(
@@ -49,8 +62,38 @@ class Discussion:
         posted = {
             comment.id: record.plans for record, comment in signer.find(PostedPlans, unedited)
         }
-        progress = next((record for record, _ in signer.find(ApplyRecord, comments)), None)
-        return cls(pull, comments, list(signer.find(PlanRecord, unedited)), posted, progress)
+        progress, report = next(signer.find(ApplyRecord, comments), (None, None))
+        return cls(
+            pull,
+            comments,
+            plans=list(signer.find(PlanRecord, unedited)),
+            posted=posted,
+            progress=progress,
+            report_id=report.id if report else None,
+        )
+
+    @property
+    def failed_applies(self) -> dict[str, FailedApply]:
+        """The last failed apply of each stack."""
+        recorded = self.progress.failed_applies if self.progress else {}
+        return {
+            name: failed for name, failed in recorded.items() if failed.report_id == self.report_id
+        }
+
+    @property
+    def cancelable_comments(self) -> set[int]:
+        """The comments on which 👎 cancels all that is left of the pull request.
+
+        That is the report, and after a failed apply, each comment that shows a plan of that stack.
+        Skipping only that stack would start production, although staging has failed.
+        """
+        ids = set() if self.report_id is None else {self.report_id}
+        if failed := self.failed_applies:
+            ids.update(comment.id for _, comment in self.plans)
+            for comment_id, plans in self.posted.items():
+                if any(failed[plan.stack].concerns(plan) for plan in plans if plan.stack in failed):
+                    ids.add(comment_id)
+        return ids
 
     @property
     def record(self) -> PlanRecord | None:
@@ -69,8 +112,8 @@ class Discussion:
         return bool(self.plans or self.progress)
 
     def list_candidates(self, votes: Iterable[PullRequestReview | CommentReaction]) -> set[str]:
-        """Return who may have approved or objected: not the author, Foretell or another bot."""
-        return select_people(votes, self.pull.author, self.comments)
+        """Return who may have approved or objected: everyone but Foretell and other bots."""
+        return select_people(votes, self.comments)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +122,8 @@ class Approvals:
 
     `reviewed` has the plans that a review approves, or else `objection` says why there are none.
     `confirmed` has those that a reaction approves, and `pending` those of each comment that still
-    waits for one. `skipped` says who chose not to apply a stack.
+    waits for one. `skipped` says who chose not to apply a stack, and `canceled_by` who chose that
+    for all stacks that are left.
     """
 
     objection: str
@@ -89,6 +133,7 @@ class Approvals:
     skipped: Mapping[str, str]
     overridden: Mapping[str, Sequence[str]]
     """As in `PlanRecord`, unless those overrides have expired."""
+    canceled_by: str | None
 
     def select(self, name: str, *, is_removed: bool) -> list[Approval]:
         """Return the approvals of a stack, used or not. A review isn't enough to destroy one."""
@@ -124,11 +169,10 @@ class Approvals:
 
 def select_people(
     votes: Iterable[PullRequestReview | CommentReaction],
-    author: str,
     own_comments: Iterable[PullRequestComment],
 ) -> set[str]:
-    """Return who has voted, apart from the pull request's author, Foretell and other bots."""
-    excluded = {author, "", *(comment.author for comment in own_comments)}
+    """Return who has voted, apart from Foretell and other bots."""
+    excluded = {"", *(comment.author for comment in own_comments)}
     logins = {vote.author for vote in votes} - excluded
     return {login for login in logins if not _BOT.search(login)}
 
@@ -166,15 +210,17 @@ def read_approvals(
 ) -> Approvals:
     """Return the decisions of `writers`, which are the candidates that have write access.
 
-    `reactions` are those to the posted plans. An approval from before `cutoff` has expired.
+    An approval from before `cutoff` has expired.
     """
+    canceled_by = _find_canceler(discussion, reactions, writers)
+    writers = set(writers) - {discussion.pull.author}
     reviews = [review for review in reviews if review.author in writers]
     objection = _find_objection(discussion, reviews, cutoff)
     stacks = {} if objection or discussion.record is None else discussion.record.stacks
     confirmed, pending, skipped = list[Approval](), dict(discussion.posted), dict[str, str]()
     newest = {plan.stack: id for id, plans in discussion.posted.items() for plan in plans}
     for reaction in (reaction for reaction in reactions if reaction.author in writers):
-        posted = discussion.posted[reaction.comment_id]
+        posted = discussion.posted.get(reaction.comment_id, ())
         pending.pop(reaction.comment_id, None)  # so the plan is posted again after the expiry
         if reaction.vote is Vote.SKIP:
             # On a plan that a later comment has replaced, it only rejects that plan.
@@ -186,7 +232,21 @@ def read_approvals(
     overridden: Mapping[str, Sequence[str]] = {}
     if (record := discussion.record) and record.overridden_at and record.overridden_at >= cutoff:
         overridden = record.overridden
-    return Approvals(objection, reviewed, confirmed, list(pending.values()), skipped, overridden)
+    return Approvals(
+        objection, reviewed, confirmed, list(pending.values()), skipped, overridden, canceled_by
+    )
+
+
+def _find_canceler(
+    discussion: Discussion, reactions: Iterable[CommentReaction], writers: Collection[str]
+) -> str | None:
+    """Return a writer who has canceled the apply. The author may do that too."""
+    comment_ids = discussion.cancelable_comments
+    for reaction in reactions:
+        is_cancellation = reaction.vote is Vote.SKIP and reaction.comment_id in comment_ids
+        if is_cancellation and reaction.author in writers:
+            return reaction.author
+    return None
 
 
 def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:

@@ -30,6 +30,7 @@ _SYMBOLS: Final = {
     StackState.APPLIED: "✅",
     StackState.UP_TO_DATE: "✅",
     StackState.FAILED: "❌",
+    StackState.FAILED_EARLIER: "❌",
     StackState.NEEDS_APPROVAL: "✋",
 }
 
@@ -72,12 +73,12 @@ def format_progress_comment(
     """Return the report on the stacks of a pull request. With `record`, it fits in `limit`."""
     link = f" See the [job's log]({job_url})." if job_url else ""
     summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
-    hint = format_next_steps(_list_steps(outcomes, job_url), limit // 8)
+    rerun_url = _choose_rerun_url(outcomes, record, job_url)
+    hint = format_next_steps(_list_steps(outcomes, rerun_url), limit // 8)
     errors = "\n\n".join(
-        f"**{escape_inline(name)}**\n\n"
-        + format_code_block(truncate_lines(outcome.detail, _ERROR_LIMIT))
+        f"**{escape_inline(name)}**\n\n" + format_code_block(shorten_error(outcome.detail))
         for name, outcome in outcomes.items()
-        if outcome.state is StackState.FAILED
+        if outcome.has_failed and outcome.detail
     )
     limit -= measure_record(record)
     if len(errors) > limit // 2:
@@ -95,14 +96,33 @@ def format_progress_comment(
     return abbreviate_plan_hashes("\n\n".join(filter(None, parts)))
 
 
+def shorten_error(error: str) -> str:
+    """Return as much of a stack's error as the report shows."""
+    return abbreviate_plan_hashes(truncate_lines(error, _ERROR_LIMIT))
+
+
+def _choose_rerun_url(
+    outcomes: Mapping[str, StackProgress], record: ApplyRecord, job_url: str
+) -> str:
+    """Return the job to re-run. If this one hasn't resumed a failed apply, its re-run won't."""
+    for name, failed in record.failed_applies.items():
+        if outcomes[name].state is StackState.FAILED_EARLIER:
+            return failed.job_url
+    return job_url
+
+
 def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str]:
     states = {outcome.state for outcome in outcomes.values() if not outcome.is_finished}
     steps = []
-    if StackState.FAILED in states:
+    if any(outcome.has_failed for outcome in outcomes.values()):
         steps.append(
-            "If the cause of a failure is outside of the repository, remove it. The next run "
-            "finishes the approved changes without a new approval. Otherwise, fix or revert the "
+            "If the cause of a failure is outside of the repository, remove it and continue. That "
+            "applies only the approved changes that didn't complete. Otherwise, fix or revert the "
             "change in a new pull request, which then takes over the stack."
+        )
+        steps.append(
+            "To cancel all that is left, for example after a manual rollback, react to this "
+            f"comment with {Vote.SKIP}."
         )
     if StackState.NEEDS_APPROVAL in states:
         steps.append(
@@ -191,5 +211,5 @@ def _make_diff(waiting: WaitingPlan) -> CollapsibleDiff:
 
 def _format_row(name: str, outcome: StackProgress) -> str:
     state = f"{_SYMBOLS.get(outcome.state, '')} {outcome.state}".lstrip()
-    detail = "" if outcome.state is StackState.FAILED else escape_inline(outcome.detail)
+    detail = "" if outcome.has_failed else escape_inline(outcome.detail)
     return f"| {escape_inline(name)} | {state} | {detail} | {outcome.plan} |"

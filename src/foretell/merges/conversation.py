@@ -38,7 +38,7 @@ class Conversation:
 
     async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str:
         """Return why the person behind a review or a reaction has no say, or "" if they have."""
-        if not select_people([vote], self.author, self.comments):
+        if vote.author == self.author or not select_people([vote], self.comments):
             return "it comes from the author or from a bot"
         can_write = partial(self.client.history.can_write, vote.author, self.signer.number)
         if await retry_request(can_write):

@@ -22,7 +22,7 @@ from foretell.merges.approvals import (
     read_approvals,
     select_unfinished,
 )
-from foretell.merges.records import RecordSigner
+from foretell.merges.records import FailedApply, RecordSigner
 from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
 from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.model.pull_request import CommentReaction, MergedPullRequest
@@ -56,6 +56,11 @@ class Merge:
     """The positions of the environments of its stacks, also of those that a newer one applies."""
     overtaken_by: Mapping[str, int]
     """By stack: another pull request that was applied after this one was planned."""
+
+    def find_failed_apply(self, name: str) -> FailedApply | None:
+        """Return a stack's failed apply, unless a later run has used the stack's approvals."""
+        failed = self.discussion.failed_applies.get(name)
+        return failed if failed and failed.receipts == self.receipts[name] else None
 
     def is_removed(self, name: str) -> bool:
         """Return whether a stack is left to be destroyed."""
@@ -222,7 +227,7 @@ class MergeFinder:
         pull = discussion.pull
         reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
         reactions: list[CommentReaction] = []
-        for comment_id in discussion.posted:
+        for comment_id in sorted({*discussion.posted, *discussion.cancelable_comments}):
             request = partial(self.history.list_reactions, pull.number, comment_id)
             reactions += await retry_request(request)
         writers = [

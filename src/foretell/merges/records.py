@@ -74,11 +74,26 @@ class OverrideOffer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FailedApply(msgspec.Struct, frozen=True, array_like=True):
-    """An apply that failed and saved its state. It can continue until the stack's next receipt."""
+    """An apply that failed and saved its state. It can be resumed until the next receipt.
+
+    Attributes:
+        patterns: The changes that didn't complete. Empty if they're unknown.
+        report_id: The comment in which this record is valid. Otherwise, a writer could get rid of
+            a 👎 by moving the record to another comment.
+        error: The masked error, which later reports keep showing.
+    """
 
     approval: bytes
     receipts: int
     patterns: tuple[ChangePattern, ...] = ()
+    job_id: str = ""
+    job_url: str = ""
+    report_id: int | None = None
+    error: str = ""
+
+    def concerns(self, posted: Approval) -> bool:
+        """Return whether a posted plan is the one that failed, or was made after the failure."""
+        return posted.plan.approval == self.approval or posted.receipts >= self.receipts
 
 
 class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -167,12 +182,12 @@ def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
 
 
 def shrink_progress(record: ApplyRecord, limit: int) -> ApplyRecord:
-    """Return the record, if necessary without the patterns of the largest failed applies."""
+    """Return the record, if necessary without the details of the largest failed applies."""
     failed = dict(record.failed_applies)
     for name in sorted(failed, key=lambda name: -len(failed[name].patterns)):
         if measure_record(record) <= limit:
             break
-        failed[name] = FailedApply(failed[name].approval, failed[name].receipts)
+        failed[name] = msgspec.structs.replace(failed[name], patterns=(), error="")
         record = msgspec.structs.replace(record, failed_applies=dict(failed))
     return record
 

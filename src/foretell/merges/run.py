@@ -16,9 +16,11 @@ from foretell.merges.comments import (
     format_plan_comment,
     format_progress_comment,
     group_plans,
+    shorten_error,
 )
 from foretell.merges.finder import Merge
 from foretell.merges.records import ApplyRecord, FailedApply, shrink_progress
+from foretell.merges.resume import ApplyJob
 from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
@@ -59,6 +61,7 @@ class ApplyRun:
     apply_stack: ApplyStack
     log: Callable[[str], None]
     stopping: asyncio.Event
+    job: ApplyJob
     concurrency: int = 1
     _reporting: asyncio.Lock = field(default_factory=asyncio.Lock)
     _outcomes: dict[str, StackProgress] = field(default_factory=dict)
@@ -108,7 +111,7 @@ class ApplyRun:
         for merge in reversed(self.merges):
             if progress := merge.discussion.progress:
                 self._open_applies |= progress.open_applies
-                self._failed_applies |= _select_targets(progress.failed_applies, merge)
+                self._failed_applies |= _select_targets(merge.discussion.failed_applies, merge)
         # If the job dies here, nothing may be lost. A report says that all older pull requests have
         # theirs, and one that takes over a stack has to record its open apply first.
         for merge in sorted(reversed(self.merges), key=lambda m: bool(m.discussion.progress)):
@@ -121,8 +124,15 @@ class ApplyRun:
 
     async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> None:
         permit = self._make_permit(name, merge)
-        if person := merge.approvals.skipped.get(name):
+        failed = merge.find_failed_apply(name)
+        if person := merge.approvals.canceled_by or merge.approvals.skipped.get(name):
             outcome = StackProgress(StackState.SKIPPED, f"by {person}")
+        elif (
+            failed
+            and not permit.approved
+            and not self.job.may_resume(failed, merge.discussion.pull)
+        ):
+            outcome = StackProgress(StackState.FAILED_EARLIER, failed.error)
         # A destroy doesn't depend on the order, so all of them can be approved at once.
         elif obstacles and (permit.approved or permit.begun or not merge.is_removed(name)):
             held = StackProgress(StackState.HELD, f"for {join_names(obstacles, 3)}")
@@ -140,13 +150,13 @@ class ApplyRun:
 
     def _make_permit(self, name: str, merge: Merge) -> ApplyPermit:
         approvals = merge.approvals.select(name, is_removed=merge.is_removed(name))
-        receipts, progress = merge.receipts[name], merge.discussion.progress
+        receipts = merge.receipts[name]
         unused = [item.plan for item in approvals if item.receipts == receipts]
         cut_off = self._open_applies.get(name, "")
         permit = ApplyPermit(unused, None, cut_off, partial(self._announce, name, merge))
 
-        failed = progress.failed_applies.get(name) if progress else None
-        if failed and failed.receipts == receipts:
+        failed = merge.find_failed_apply(name)
+        if failed and self.job.may_resume(failed, merge.discussion.pull):
             plans = {item.plan.approval: item.plan for item in approvals}
             permit = replace(
                 permit, begun=plans.get(failed.approval), begun_patterns=failed.patterns
@@ -168,7 +178,13 @@ class ApplyRun:
             self._open_applies[name] = "" if result.is_finished else permit.cut_off_apply
         if result.is_state_saved and name in self._started:
             self._failed_applies[name] = FailedApply(
-                self._started[name].approval, merge.receipts[name] + 1, result.remaining
+                approval=self._started[name].approval,
+                receipts=merge.receipts[name] + 1,
+                patterns=result.remaining,
+                job_id=self.job.id,
+                job_url=self.client.job_url,
+                report_id=self._comment_ids[merge.discussion.pull.number],
+                error=shorten_error(result.detail),
             )
         return replace(result, plan=self._outcomes[name].plan)
 
@@ -239,7 +255,7 @@ class ApplyRun:
     async def _discard_approvals(self, name: str, merge: Merge) -> None:
         """Use up approvals that weren't needed, so that deleting the report can't revive them."""
         permit = self._make_permit(name, merge)
-        if permit.begun or any(plan != _NO_CHANGES for plan in permit.approved):
+        if merge.find_failed_apply(name) or any(plan != _NO_CHANGES for plan in permit.approved):
             await self._use_up_approvals(name, merge)
 
     async def _use_up_approvals(self, name: str, merge: Merge) -> None:

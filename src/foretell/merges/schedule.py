@@ -20,6 +20,7 @@ class StackState(StrEnum):
     PENDING = "Not started"
     RUNNING = "Running"
     FAILED = "Failed"
+    FAILED_EARLIER = "Failed earlier"
     NEEDS_APPROVAL = "Needs approval"
     HELD = "Waiting"
     APPLIED = "Applied"
@@ -42,6 +43,11 @@ class StackProgress:
     """Names the plan that the run has applied, has tried to apply, or asks to approve."""
     remaining: tuple[ChangePattern, ...] = ()
     """After a failure, the changes that are known not to have completed."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether `detail` is an error, of this run or an earlier one."""
+        return self.state in (StackState.FAILED, StackState.FAILED_EARLIER)
 
     @property
     def is_finished(self) -> bool:
@@ -125,11 +131,14 @@ def choose_apply_exit_code(
 ) -> int:
     """Return 0 if the job's `own` stacks are finished, 2 if they only lack approvals, or else 1.
 
-    The stacks of other pull requests fail the job only if they fail, or if the job is stopped.
+    The stacks of other pull requests fail the job only if they fail in it, or if it is stopped.
     """
     waiting = {StackState.NEEDS_APPROVAL, StackState.HELD}
     own_states = {outcome.state for outcome in own if not outcome.is_finished}
     other_states = {outcome.state for outcome in others if not outcome.is_finished}
-    if own_states - waiting or other_states - waiting - {StackState.GUESSED}:
+    if own_states - waiting or other_states - waiting - {
+        StackState.GUESSED,
+        StackState.FAILED_EARLIER,
+    }:
         return 1
     return 2 if own_states else 0

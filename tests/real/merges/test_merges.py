@@ -223,11 +223,12 @@ def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(
     assert "release the lock with `force-unlock ID`" in github.read(2)[1]
     assert "| app / dev / main | Waiting | for network / dev / main |" in github.read(2)[1]
 
-    stacks.git("switch", "--detach", first)  # an old job applies the tip too
+    stacks.git("switch", "--detach", first)  # an old job reads the tip too, but resumes nothing
     output = shop.run("apply")
-    assert "Pull request 2: 1 to approve, 1 waiting, 1 applied." in output
+    assert "Pull request 2: 1 failed earlier, 2 waiting." in output
     assert "warning: pull request 2 isn't fully applied" in output
     stacks.git("switch", "main")
+    assert "Pull request 2: 1 to approve, 1 waiting, 1 applied." in shop.run("apply", 2)
     _, report, posted = github.read(2)
     assert "didn't show its whole plan" in report
     assert "terraform_data.database must be replaced" in posted

@@ -345,6 +345,7 @@ def test_plans_share_a_comment_only_if_it_shows_them_whole() -> None:
         (StackState.NEEDS_APPROVAL, 2, 0),
         (StackState.GUESSED, 1, 0),
         (StackState.FAILED, 1, 1),
+        (StackState.FAILED_EARLIER, 1, 0),
         (StackState.SKIPPED, 0, 0),
     ],
 )

@@ -16,8 +16,10 @@ from msgspec import structs
 
 from foretell.errors import Forbidden
 from foretell.forges.history import BranchTip
+from foretell.forges.pipeline import JobTrigger
 from foretell.merges.finder import MergeFinder
 from foretell.merges.records import PlanRecord, RecordSigner
+from foretell.merges.resume import ApplyJob, identify_job
 from foretell.merges.run import ApplyRun
 from foretell.merges.schedule import ShownPlan, StackProgress, StackState, order_by_rank
 from foretell.merges.stacks import ComparedStacks, describe_result
@@ -38,7 +40,7 @@ from foretell.text.stages import rank_stage
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 APPLIED = StackProgress(StackState.APPLIED)
-FAILED = StackProgress(StackState.FAILED, is_state_saved=True)
+FAILED = StackProgress(StackState.FAILED, "The cloud is down.", is_state_saved=True)
 IDS = count()
 make_signer = partial(RecordSigner, b"k" * 32, "acme/shop")
 
@@ -74,6 +76,9 @@ class Thread:
     def confirm(self, author: str = "kim") -> None:
         self.reactions.append(CommentReaction(self.find("reacts").id, author, Vote.APPROVE, NOW))
 
+    def reject(self, text: str, author: str = "kim") -> None:
+        self.reactions.append(CommentReaction(self.find(text).id, author, Vote.SKIP, NOW))
+
     def delete_report(self) -> None:
         del self.comments[self.find("Foretell Apply").id]
 
@@ -100,6 +105,7 @@ class Project:
     receipts: set[tuple[str, str]] = field(default_factory=set)
     comparisons: int = 0
     job_url: str = ""
+    trigger: JobTrigger = field(default_factory=JobTrigger)
 
     @property
     def history(self) -> "Project":
@@ -132,7 +138,8 @@ class Project:
         fake: Any = self
         tip = BranchTip("acme/shop", "main", self.commits[len(self.changes) - 1])
         merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
-        reports = await ApplyRun(fake, merges, apply_stack, print, asyncio.Event()).execute()
+        job = await identify_job(self.trigger, fake, print)
+        reports = await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), job).execute()
         return {n: [item.state for item in report.values()] for n, report in reports.items()}
 
     async def compare(self, base: str, head: str) -> ComparedStacks:
@@ -164,7 +171,7 @@ class Project:
         return [PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)]
 
     async def can_write(self, login: str, number: int) -> bool:
-        return True
+        return login != "reader"
 
 
 @pytest.fixture
@@ -323,7 +330,7 @@ async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) 
     fake: Any = project
     tip = BranchTip("acme/shop", "main", project.commits[1])
     merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
-    await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), 2).execute()
+    await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), ApplyJob("1"), 2).execute()
     assert (len(counts), max(counts)) == (4, 2)
 
 
@@ -337,3 +344,104 @@ async def test_one_reaction_approves_all_environments_in_their_order(project: Pr
     codes = re.findall(r"Plan (\w{8}):", thread.find("reacts").body)
     assert len(codes) == 4
     assert all(f"| {code} |" in thread.find("Foretell Apply").body for code in codes)
+
+
+@pytest.mark.parametrize(
+    ("merge", "is_rerun", "expected"),
+    [
+        (2, False, "Failed earlier"),
+        (2, True, "Failed earlier"),
+        (1, False, "Failed earlier"),
+        (1, True, "Applied"),
+    ],
+    ids=["unrelated merge", "its re-run", "own job that was queued", "own re-run"],
+)
+async def test_which_merge_job_resumes_a_failed_apply(
+    project: Project, merge: int, is_rerun: bool, expected: str
+) -> None:
+    await project.merge("db")
+    await project.apply(FAILED)
+    await project.merge()
+
+    project.trigger = JobTrigger(project.commits[merge], run_id="later", is_rerun=is_rerun)
+
+    assert await project.apply() == {1: [expected]}
+
+
+@pytest.mark.parametrize(
+    ("number", "commenter", "text", "expected"),
+    [
+        (1, "author", "The quota is raised.\r\nforetell apply\r\n", "Applied"),
+        (1, "kim", "Don't run foretell apply", "Failed earlier"),
+        (1, "kim", "> foretell apply", "Failed earlier"),
+        (1, "reader", "foretell apply", "Failed earlier"),
+        (2, "kim", "foretell apply", "Failed earlier"),
+    ],
+)
+async def test_which_comment_resumes_a_failed_apply(
+    project: Project, number: int, commenter: str, text: str, expected: str
+) -> None:
+    await project.merge("db")
+    await project.apply(FAILED)
+
+    project.trigger = JobTrigger(number=number, comment=text, commenter=commenter)
+
+    assert await project.apply() == {1: [expected]}
+
+
+async def test_a_later_report_keeps_the_error_and_links_to_the_failed_job(project: Project) -> None:
+    thread = await project.merge("staging", "prod")
+    project.job_url = "https://ci.example.com/1"
+    await project.apply(FAILED)
+    project.job_url = "https://ci.example.com/2"
+    project.trigger = JobTrigger(run_id="2")
+
+    assert await project.apply() == {1: ["Failed earlier", "Waiting"]}
+    assert FAILED.detail in thread.find("[the job](https://ci.example.com/1)").body
+
+
+@pytest.mark.parametrize("person", ["kim", "author"])
+@pytest.mark.parametrize("comment", ["Foretell Apply", "the plan", "reacts"])
+async def test_a_thumbs_down_cancels_the_failed_stack_and_those_after_it(
+    project: Project, comment: str, person: str
+) -> None:
+    thread = await project.merge("staging", "prod", is_planned=comment != "reacts")
+    if comment == "reacts":
+        await project.apply()
+        thread.confirm()
+    await project.apply(FAILED)
+    report = thread.find("Foretell Apply")
+
+    thread.reject(comment, person)
+    assert await project.apply() == {1: ["Skipped", "Skipped"]}
+
+    thread.reactions.pop()
+    await thread.update(report.id, report.body)
+    assert await project.apply() == {1: ["Needs approval"] * 2}
+
+
+async def test_a_reader_cannot_cancel(project: Project) -> None:
+    thread = await project.merge("db")
+    await project.apply(FAILED)
+    thread.reject("Foretell Apply", "reader")
+    assert await project.apply() == {1: ["Applied"]}
+
+
+async def test_moving_the_report_does_not_escape_a_cancellation(project: Project) -> None:
+    thread = await project.merge("db")
+    await project.apply(FAILED)
+    thread.reject("Foretell Apply")
+
+    body = thread.find("Foretell Apply").body
+    thread.delete_report()
+    await thread.create(body)
+
+    assert await project.apply() == {1: ["Needs approval"]}
+
+
+async def test_a_later_pull_request_takes_over_a_failed_stack(project: Project) -> None:
+    await project.merge("db")
+    await project.apply(FAILED)
+    await project.merge("db")
+    project.trigger = JobTrigger(project.commits[2])
+    assert await project.apply() == {1: ["Skipped"], 2: ["Applied"]}

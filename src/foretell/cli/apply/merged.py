@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from foretell.gate.local import locate_inventory, read_origin
 from foretell.merges.comments import summarize_outcomes
 from foretell.merges.finder import Merge, MergeFinder
 from foretell.merges.records import RecordSigner
+from foretell.merges.resume import identify_job
 from foretell.merges.run import ApplyRun
 from foretell.merges.schedule import StackProgress, choose_apply_exit_code
 from foretell.merges.stacks import MergedRepository, StackApplier
@@ -76,23 +77,28 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         applier = StackApplier(
             repository, policies, control, options.lock_timeout, options.allows_provisioners
         )
+
+        commit = client.trigger.commit or (await list_ancestors(root, "HEAD", 1))[0]
+        trigger = replace(client.trigger, commit=commit)
         run = ApplyRun(
-            client, merges, applier.apply, log, control.stopping, limits.apply_concurrency
+            client,
+            merges,
+            apply_stack=applier.apply,
+            log=log,
+            stopping=control.stopping,
+            job=await identify_job(trigger, client.history, log),
+            concurrency=limits.apply_concurrency,
         )
         reports = await run.execute()
-        number = await _find_own_pull_request(client.trigger, merges, root)
-    return _conclude(reports, number)
+    return _conclude(reports, _find_own_pull_request(trigger, merges))
 
 
-async def _find_own_pull_request(
-    trigger: JobTrigger, merges: Sequence[Merge], root: Path
-) -> int | None:
+def _find_own_pull_request(trigger: JobTrigger, merges: Sequence[Merge]) -> int | None:
     """Return the number of the pull request whose merge or comment has started the job."""
     if trigger.number is not None:
         return trigger.number
-    commit = trigger.commit or (await list_ancestors(root, "HEAD", 1))[0]
     pulls = (merge.discussion.pull for merge in merges)
-    return next((pull.number for pull in pulls if pull.commit == commit), None)
+    return next((pull.number for pull in pulls if pull.commit == trigger.commit), None)
 
 
 def _conclude(reports: Mapping[int, Mapping[str, StackProgress]], own_number: int | None) -> int:

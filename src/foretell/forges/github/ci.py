@@ -22,7 +22,7 @@ from foretell.forges.github.checks import make_check_writer
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.connection import open_github
-from foretell.forges.github.history import GithubHistory
+from foretell.forges.github.history import GithubHistory, read_login
 from foretell.forges.github.issues import GithubIssues
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
@@ -105,9 +105,18 @@ def _explain_missing_secrets(environ: Mapping[str, str], *, is_fork: bool) -> st
 
 def read_workflow_trigger(environ: Mapping[str, str]) -> JobTrigger:
     """Return what has started the workflow. Raises InvalidRequest."""
+    run_id = environ.get("GITHUB_RUN_ID", "")
     if environ.get("GITHUB_EVENT_NAME") == "issue_comment":
-        return JobTrigger(number=read_event(environ)["issue"]["number"])
-    return JobTrigger(commit=environ.get("GITHUB_SHA", ""))
+        event = read_event(environ)
+        return JobTrigger(
+            number=event["issue"]["number"],
+            comment=event["comment"]["body"],
+            commenter=read_login(event["comment"]),
+            run_id=run_id,
+        )
+
+    is_rerun = int(environ.get("GITHUB_RUN_ATTEMPT") or 1) > 1
+    return JobTrigger(commit=environ.get("GITHUB_SHA", ""), run_id=run_id, is_rerun=is_rerun)
 
 
 def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:

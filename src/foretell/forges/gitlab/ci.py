@@ -134,7 +134,9 @@ async def open_project(
     )
     async with HttpClient(require_env(environ, "CI_API_V4_URL"), options) as http:
         path = f"projects/{require_env(environ, 'CI_PROJECT_ID')}"
-        trigger = JobTrigger(commit=environ.get("CI_COMMIT_SHA", ""))
+        trigger = JobTrigger(
+            commit=environ.get("CI_COMMIT_SHA", ""), run_id=environ.get("CI_PIPELINE_ID", "")
+        )
         yield GitlabProject(Gitlab(http), path, environ.get("CI_JOB_URL", ""), trigger)
 
 

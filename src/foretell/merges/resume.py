@@ -1,0 +1,64 @@
+"""Decide whether a job may resume a failed apply (ADR 56).
+
+After a failure, people may be repairing the stack by hand, so the job of an unrelated merge must
+leave it alone. Even the pull request's own job isn't a request on its first attempt: an earlier job
+may have tried the apply while that one was still queued.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from foretell.forges.history import MergeHistory
+from foretell.forges.pipeline import JobTrigger, retry_request
+from foretell.merges.records import FailedApply
+from foretell.model.pull_request import MergedPullRequest
+
+_APPLY_COMMAND: Final = re.compile(r"(?im)^[ `/]*+foretell apply[ `\r]*+$")
+"""Matches `foretell apply` on a line of its own, but not "don't run foretell apply"."""
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyJob:
+    """The CI job that runs `foretell apply`.
+
+    Attributes:
+        id: The same for all attempts of the job.
+        commanded_pull: The pull request on which a writer has commented `foretell apply`.
+        rerun_commit: The commit whose job is being re-run.
+    """
+
+    id: str
+    commanded_pull: int | None = None
+    rerun_commit: str | None = None
+
+    def may_resume(self, failed: FailedApply, pull: MergedPullRequest) -> bool:
+        """Return whether a person has started this job for that apply or its pull request."""
+        return (
+            self.id == failed.job_id
+            or self.commanded_pull == pull.number
+            or self.rerun_commit == pull.commit
+        )
+
+
+async def identify_job(
+    trigger: JobTrigger, history: MergeHistory, log: Callable[[str], None]
+) -> ApplyJob:
+    """Describe the job that `trigger` has started. Raises ForetellError if the forge fails."""
+    if trigger.number is None:
+        rerun_commit = trigger.commit if trigger.is_rerun else None
+        return ApplyJob(f"{trigger.run_id} {trigger.commit}", rerun_commit=rerun_commit)
+
+    job_id = f"{trigger.run_id} #{trigger.number}"
+    if not _APPLY_COMMAND.search(trigger.comment):
+        return ApplyJob(job_id)
+
+    if not await retry_request(partial(history.can_write, trigger.commenter, trigger.number)):
+        log(
+            f"warning: the forge doesn't confirm that {trigger.commenter} has write access, so "
+            "their comment resumes no failed apply. Re-run the failed job instead"
+        )
+        return ApplyJob(job_id)
+    return ApplyJob(job_id, commanded_pull=trigger.number)
