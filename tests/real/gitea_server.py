@@ -123,9 +123,15 @@ class GiteaRepository:
         self._folder, self._copy = folder, folder / "copy"
         self._copy.mkdir(parents=True)
         _run_git(self._copy, "init", "--initial-branch=main")
+        server = gitea.url.replace("://", f"://{OWNER}:{PASSWORD}@")
+        self.git("remote", "add", "origin", f"{server}/{name}")
         token = gitea.call("POST", f"{self.path}/actions/runners/registration-token")["token"]
         registration = {"name": "test", "token": token, "labels": ["ubuntu-latest"]}
         self._runner = gitea.call_as_runner("Register", {}, **registration)["runner"]
+
+    def git(self, *arguments: str, user: str = OWNER) -> str:
+        """Run git in the working copy, as that person."""
+        return _run_git(self._copy, "-c", f"user.email={user}@example.com", *arguments)
 
     def push(self, branch: str, files: Files, *, agit: bool = False) -> str:
         """Commit to a branch, push it, and return the commit. A new branch starts at `main`.
@@ -145,9 +151,7 @@ class GiteaRepository:
                 path.write_text(text)
         _run_git(self._copy, "add", ".")
         _run_git(self._copy, "commit", "--message=Change the deployment")
-        server = self.gitea.url.replace("://", f"://{OWNER}:{PASSWORD}@")
-        ref = f"refs/for/main/{branch}" if agit else branch
-        _run_git(self._copy, "push", f"{server}/{self.name}", f"HEAD:{ref}")
+        self.git("push", "origin", f"HEAD:refs/for/main/{branch}" if agit else branch)
         return _run_git(self._copy, "rev-parse", "HEAD")
 
     def open_pull_request(self, files: Files, branch: str = "feature") -> "GiteaPullRequest":

@@ -18,6 +18,7 @@ from foretell.system.clock import SystemClock
 
 TOKEN = "gitlab-canary"
 PROJECT, IID, PIPELINE, USER, STATUS_CHECK = 42, 7, 900, 5, 3
+_MERGE_REQUEST_ID = 7007
 ShortText = Annotated[str, Field(max_length=255)]
 
 
@@ -61,6 +62,7 @@ class FakeGitlab:
         self.quick_actions: list[str] = []
         self.faults: list[Response] = []
         self.main = ""
+        self.head_author = "octocat"
         self.merge: dict[str, str | None] = {}
         """`merge_commit_sha` and `squash_commit_sha`, once it's merged."""
         self.access_levels: dict[str, int] = {}
@@ -94,7 +96,8 @@ class FakeGitlab:
         app.put(f"{path}/notes/{{id}}")(self._update_note)
         app.delete(f"{path}/notes/{{id}}", status_code=204)(self._delete_note)
         app.get(f"{path}/notes/{{id}}/award_emoji")(self._list_emoji)
-        app.post("/api/graphql")(self._get_last_editor)
+        app.post("/api/graphql")(self._query)
+        app.get(f"{project}/repository/commits/{{sha}}")(self._get_commit)
         commit_comments = f"{project}/repository/commits/{{sha}}/comments"
         app.get(commit_comments)(self._list_commit_comments)
         app.post(commit_comments, status_code=201)(self._add_commit_comment)
@@ -125,7 +128,16 @@ class FakeGitlab:
     async def _list_emoji(self, id: int) -> Any:
         return self._emoji[id]
 
-    async def _get_last_editor(self, body: dict[str, str]) -> Any:
+    async def _get_commit(self, sha: str) -> Any:
+        return {"id": sha, "parent_ids": ["0" * 40], "authored_date": _format_now()}
+
+    async def _query(self, body: dict[str, Any]) -> Any:
+        if "mergeRequest" in body["query"]:
+            assert body["variables"]["id"] == f"gid://gitlab/MergeRequest/{_MERGE_REQUEST_ID}"
+            nodes = [{"sha": self.head, "author": {"username": self.head_author}}]
+            commits = {"nodes": nodes, "pageInfo": {"hasNextPage": False, "endCursor": "MQ"}}
+            return {"data": {"mergeRequest": {"commits": commits}}}
+
         (id,) = re.findall(r'note\(id: "gid://gitlab/Note/(\d+)"\)', body["query"])
         editor = {"id": "gid://gitlab/User/1"} if int(id) in self._edited else None
         return {"data": {"note": {"lastEditedBy": editor}}}
@@ -166,6 +178,7 @@ class FakeGitlab:
 
     async def _get_merge_request(self) -> Any:
         return {
+            "id": _MERGE_REQUEST_ID,
             "iid": IID,
             "project_id": PROJECT,
             "sha": self.head,

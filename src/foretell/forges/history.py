@@ -8,6 +8,7 @@ from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,
+    PullRequestCommit,
     PullRequestReview,
 )
 
@@ -40,6 +41,9 @@ class MergeHistory(Protocol):
 
     async def get_author(self, number: int) -> str:
         """Return the login of the person who has opened a pull request."""
+
+    async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
+        """Return the commits of a pull request, in any order. GitHub lists at most 250."""
 
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         """Return the reviews that approve or object, and the dismissed ones, oldest first."""

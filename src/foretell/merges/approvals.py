@@ -205,21 +205,24 @@ def read_approvals(
     discussion: Discussion,
     reviews: Sequence[PullRequestReview],
     reactions: Sequence[CommentReaction],
+    *,
     writers: Collection[str],
+    contributors: Collection[str],
     cutoff: datetime,
 ) -> Approvals:
     """Return the decisions of `writers`, which are the candidates that have write access.
 
-    An approval from before `cutoff` has expired.
+    `contributors` have commits in the pull request. Like its author, they can object and cancel,
+    but not approve. An approval from before `cutoff` has expired.
     """
     canceled_by = _find_canceler(discussion, reactions, writers)
-    writers = set(writers) - {discussion.pull.author}
+    others = set(writers) - {discussion.pull.author, *contributors}
     reviews = [review for review in reviews if review.author in writers]
-    objection = _find_objection(discussion, reviews, cutoff)
+    objection = _find_objection(discussion, reviews, others, cutoff)
     stacks = {} if objection or discussion.record is None else discussion.record.stacks
     confirmed, pending, skipped = list[Approval](), dict(discussion.posted), dict[str, str]()
     newest = {plan.stack: id for id, plans in discussion.posted.items() for plan in plans}
-    for reaction in (reaction for reaction in reactions if reaction.author in writers):
+    for reaction in (reaction for reaction in reactions if reaction.author in others):
         posted = discussion.posted.get(reaction.comment_id, ())
         pending.pop(reaction.comment_id, None)  # so the plan is posted again after the expiry
         if reaction.vote is Vote.SKIP:
@@ -283,7 +286,10 @@ def make_code(name: str, plan: PlanDigests) -> str:
 
 
 def _find_objection(
-    discussion: Discussion, reviews: Sequence[PullRequestReview], cutoff: datetime
+    discussion: Discussion,
+    reviews: Sequence[PullRequestReview],
+    others: Collection[str],
+    cutoff: datetime,
 ) -> str:
     """Return why the reviews don't approve the pull request's plan, or ""."""
     if (record := discussion.record) is None:
@@ -293,8 +299,9 @@ def _find_objection(
     if objections := list_standing_reviews(reviews, ReviewState.CHANGES_REQUESTED):
         return f"{objections[0].author} requested changes"
     approvals = list_standing_reviews(reviews, ReviewState.APPROVED)
+    approvals = [review for review in approvals if review.author in others]
     if not approvals:
-        return "no other person with write access approved the pull request"
+        return "no other person with write access and no commits in the pull request approved it"
     if len(discussion.plans) > 1:  # nobody knows which of them a reviewer has read
         record = structs.replace(record, shown_since=None, earlier_heads=())
     posted_at = max(comment.created_at for _, comment in discussion.plans)

@@ -173,9 +173,9 @@ def format_plan_comment(
     if len(plans) > 1:
         title, them, stacks = f"{len(plans)} plans", "all these plans", "the stacks as they are"
     steps = [
-        "Somebody with write access, other than the author of this pull request, reacts to this "
-        f"comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to leave {stacks}. "
-        f"After that, {_describe_rerun(job_url)}"
+        "Somebody with write access, who didn't open this pull request or commit to it, reacts to "
+        f"this comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to leave "
+        f"{stacks}. After that, {_describe_rerun(job_url)}"
     ]
     if not plans[0].is_removed:  # the branch no longer has the files of a removed stack
         manual = format_manual_apply([waiting.plan.apply_command for waiting in plans])

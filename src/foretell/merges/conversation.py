@@ -4,9 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 
 from foretell.forges.pipeline import PullRequestClient, retry_request
 from foretell.merges.approvals import select_people
+from foretell.merges.contributors import find_contributors
 from foretell.merges.records import RecordSigner
 from foretell.model.pull_request import CommentReaction, PullRequestComment, PullRequestReview
 
@@ -15,31 +17,42 @@ from foretell.model.pull_request import CommentReaction, PullRequestComment, Pul
 class Conversation:
     """The pull request of a plan job, with its `author` and Foretell's own `comments`.
 
-    A review or a reaction from before `cutoff` has expired.
+    `contributors` have commits in it. A review or a reaction from before `cutoff` has expired.
     """
 
     client: PullRequestClient
     signer: RecordSigner
     cutoff: datetime
     author: str
+    contributors: frozenset[str]
     comments: Sequence[PullRequestComment]
 
     @classmethod
     async def read(
-        cls, client: PullRequestClient, key: bytes, scope: str, cutoff: datetime
+        cls, client: PullRequestClient, key: bytes, *, scope: str, cutoff: datetime, clone: Path
     ) -> "Conversation":
-        """Read the author and the comments. Raises ForetellError."""
+        """Read the author, the commits and the comments. Raises ForetellError."""
         ref = client.job.ref
         assert ref.pr_number is not None, "a job has a pull request"
         signer = RecordSigner(key, f"{ref.owner}/{ref.repo}", ref.pr_number, scope)
         author = await retry_request(partial(client.history.get_author, ref.pr_number))
         comments = await retry_request(partial(client.history.list_comments, ref.pr_number))
-        return cls(client, signer, cutoff, author, comments)
+        commits = await retry_request(partial(client.history.list_commits, ref.pr_number))
+        return cls(
+            client,
+            signer,
+            cutoff,
+            author=author,
+            contributors=await find_contributors(commits, clone),
+            comments=comments,
+        )
 
     async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str:
         """Return why the person behind a review or a reaction has no say, or "" if they have."""
         if vote.author == self.author or not select_people([vote], self.comments):
             return "it comes from the author or from a bot"
+        if vote.author in self.contributors:
+            return "they have commits in this pull request"
         can_write = partial(self.client.history.can_write, vote.author, self.signer.number)
         if await retry_request(can_write):
             return ""

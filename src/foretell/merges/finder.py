@@ -22,6 +22,7 @@ from foretell.merges.approvals import (
     read_approvals,
     select_unfinished,
 )
+from foretell.merges.contributors import find_contributors
 from foretell.merges.records import FailedApply, RecordSigner
 from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
 from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
@@ -201,7 +202,12 @@ class MergeFinder:
         }
         finished |= discussion.progress.finished if discussion.progress else {}
         targets = {name: stacks.targets[name] for name in names - finished.keys()}
-        approvals, signer = await self._read_approvals(discussion), self.make_signer(pull.number)
+
+        commits = await retry_request(partial(self.history.list_commits, pull.number))
+        contributors = await find_contributors(commits, self.repository.root)
+        approvals = await self._read_approvals(discussion, contributors)
+
+        signer = self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
         counts = {name: signer.count_receipts(name, receipts) for name in names | finished.keys()}
         ranks = {
@@ -223,7 +229,9 @@ class MergeFinder:
             self.log(f"warning: applying only the stacks that a plan listed: {error.message}")
             return stacks
 
-    async def _read_approvals(self, discussion: Discussion) -> Approvals:
+    async def _read_approvals(
+        self, discussion: Discussion, contributors: Collection[str]
+    ) -> Approvals:
         pull = discussion.pull
         reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
         reactions: list[CommentReaction] = []
@@ -235,7 +243,14 @@ class MergeFinder:
             for login in sorted(discussion.list_candidates([*reviews, *reactions]))
             if await retry_request(partial(self.history.can_write, login, pull.number))
         ]
-        return read_approvals(discussion, reviews, reactions, writers, self.cutoff)
+        return read_approvals(
+            discussion,
+            reviews,
+            reactions,
+            writers=writers,
+            contributors=contributors,
+            cutoff=self.cutoff,
+        )
 
 
 def _explain_skip(name: str, stacks: ComparedStacks, owners: Mapping[str, int]) -> str:

@@ -236,8 +236,8 @@ def _format_offer(blockers: Sequence[_Blocker], conversation: Conversation) -> s
         f"{_make_marker(scope)}\n### {_make_title(scope)}",
         f"This blocks the change as it is in commit {head}:",
         "\n".join(lines),
-        f"{NEXT}If all of it is intended, somebody with write access, other than the author, "
-        f"reacts to this comment with {Vote.APPROVE}. Then {_RERUN}. A review overrides nothing, "
-        "and a push that changes a file needs a new reaction.",
+        f"{NEXT}If all of it is intended, somebody with write access, who didn't open this pull "
+        f"request or commit to it, reacts to this comment with {Vote.APPROVE}. Then {_RERUN}. A "
+        "review overrides nothing, and a push that changes a file needs a new reaction.",
     )
     return abbreviate_plan_hashes("\n\n".join(paragraphs))

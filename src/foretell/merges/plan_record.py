@@ -117,7 +117,8 @@ async def _list_steps(
     if any(plan != _NO_CHANGES for name, plan in record.stacks.items() if name not in later):
         step = (
             "The merge applies the Terraform changes above, if your pipeline has the apply job. "
-            "That needs the approval of somebody with write access, other than the author."
+            "That needs the approval of somebody with write access, who didn't open this pull "
+            "request or commit to it."
         )
         if warning := await _describe_void_reviews(record, conversation):
             step += f" {warning}"

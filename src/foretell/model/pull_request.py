@@ -135,6 +135,21 @@ class MergedPullRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class PullRequestCommit:
+    """A commit of a pull request.
+
+    `author` and `committer` are the accounts that the forge links to the commit's email addresses,
+    or None if it finds none.
+    """
+
+    sha: str
+    parents: tuple[str, ...]
+    author: str | None
+    committer: str | None
+    authored_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
 class PullRequestComment:
     """A comment of Foretell's account. `created_at` is the forge's time."""
 

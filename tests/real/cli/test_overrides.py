@@ -220,3 +220,12 @@ async def test_an_earlier_target_branch_does_not_judge_the_change(review: Review
     (branches.folder / "inventory.yaml").unlink()
     path.write_text(json.dumps(json.loads(path.read_text()) | {"action": "edited"}))
     assert await review.plan() == "blocked"
+
+
+async def test_people_cannot_override_their_own_commits(review: Review) -> None:
+    review.pull.head_author = "kim"
+    await review.plan()
+    review.react("kim")
+
+    assert await review.plan() == "blocked"
+    assert "they have commits in this pull request" in review.report

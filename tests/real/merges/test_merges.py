@@ -408,6 +408,9 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
         assert "kimberly requested changes" in shop.run(command, 2)
         assert sum("reacts to this" in note["body"] for note in fake.notes.values()) == 1
         fake.reviewer_states.clear()
+        fake.head_author = "kim"
+        assert "no commits in the pull request" in shop.run(command, 2)
+        fake.head_author = "octocat"
         os.mkfifo(fifo)
         with subprocess.Popen([FORETELL, *command.split()], stderr=subprocess.PIPE) as job:
             assert any(b"second: Creating" in line for line in job.stderr or ())

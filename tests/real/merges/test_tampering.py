@@ -52,7 +52,7 @@ class Attack:
             history, unused, unused, unused, datetime.min.replace(tzinfo=UTC), print
         )
         discussion = Discussion.read(pull, await history.list_comments(1), SIGNER)
-        return await finder._read_approvals(discussion)
+        return await finder._read_approvals(discussion, contributors=())
 
 
 @pytest.fixture

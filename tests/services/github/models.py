@@ -52,6 +52,8 @@ class Pull:
     updated_at: datetime | None = None
     reviews: list[tuple[str, str, str, datetime]] = field(default_factory=list)
     """The author, state, commit and time of each review."""
+    head_author: str | None = None
+    """The account that wrote the last commit, if it isn't `author`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,7 +90,9 @@ def decide(
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER)
     writers = discussion.list_candidates([*reviews, *reactions]) - {"reader"}
-    return read_approvals(discussion, reviews, reactions, writers, at(cutoff))
+    return read_approvals(
+        discussion, reviews, reactions, writers=writers, contributors={"pusher"}, cutoff=at(cutoff)
+    )
 
 
 def report(state: StackState) -> str:
@@ -152,6 +154,8 @@ def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
         ([review("approve[bot]"), review("project_42_bot_0a1b")], "no other person"),
         ([review(), review(state=DISMISSED)], "no other person"),
         ([review(), review("lee", REQUESTED, "earlier")], "lee requested changes"),
+        ([review("pusher")], "no other person"),
+        ([review(), review("pusher", REQUESTED)], "pusher requested changes"),
         ([review(commit="earlier")], "before its last commit"),
         ([review(minute=0)], "before its plan was posted"),
         ([review(minute=1)], "before its plan was posted"),
@@ -178,7 +182,9 @@ def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
     assert decide([POSTED], [], [react()]).confirmed == [Approval("app", OTHER_PLAN, 2)]
     approvals = decide([POSTED], [], [react(vote=Vote.SKIP)])
     assert (approvals.skipped, approvals.confirmed) == ({"app": "kim"}, [])
-    others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
+    others = [
+        react(author, vote) for author in ("author", "pusher", "reader", "bot") for vote in Vote
+    ]
     approvals = decide([POSTED], [], others)
     assert (approvals.skipped, approvals.confirmed) == ({}, [])
     assert approvals.is_pending([WAITING.approval])

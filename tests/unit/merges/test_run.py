@@ -27,6 +27,7 @@ from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,
+    PullRequestCommit,
     PullRequestReview,
     ReviewState,
     Vote,
@@ -103,6 +104,7 @@ class Project:
     changes: list[Collection[str]] = field(default_factory=lambda: [()])
     threads: dict[int, Thread] = field(default_factory=dict)
     receipts: set[tuple[str, str]] = field(default_factory=set)
+    pull_commits: list[PullRequestCommit] = field(default_factory=list)
     comparisons: int = 0
     job_url: str = ""
     trigger: JobTrigger = field(default_factory=JobTrigger)
@@ -166,6 +168,9 @@ class Project:
 
     async def list_receipts(self, commit: str) -> set[str]:
         return {receipt for other, receipt in self.receipts if other == commit}
+
+    async def list_commits(self, number: int) -> list[PullRequestCommit]:
+        return self.pull_commits
 
     async def list_reviews(self, number: int, head: str) -> list[PullRequestReview]:
         return [PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)]
@@ -445,3 +450,15 @@ async def test_a_later_pull_request_takes_over_a_failed_stack(project: Project) 
     await project.merge("db")
     project.trigger = JobTrigger(project.commits[2])
     assert await project.apply() == {1: ["Skipped"], 2: ["Applied"]}
+
+
+async def test_people_cannot_approve_their_own_commits(project: Project) -> None:
+    thread = await project.merge("db")
+    project.pull_commits = [PullRequestCommit("head", (project.commits[0],), "kim", "kim", NOW)]
+    assert await project.apply() == {1: ["Needs approval"]}
+
+    thread.confirm("kim")
+    assert await project.apply() == {1: ["Needs approval"]}
+
+    thread.confirm("lee")
+    assert await project.apply() == {1: ["Applied"]}

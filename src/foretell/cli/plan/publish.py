@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import typer
@@ -15,6 +16,7 @@ from foretell.cli.repository import describe_scope
 from foretell.errors import Forbidden
 from foretell.forges.pipeline import AttachRecord, PullRequestClient, publish_report, retry_request
 from foretell.forges.registry import open_pull_request
+from foretell.gate.local import locate_inventory
 from foretell.model.commit import CommitReport
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps, has_errors
@@ -48,7 +50,8 @@ async def publish_pull_request(
     async with open_pull_request(settings, os.environ) as client:
         publisher = _Publisher(client, describe_scope(options.inventory, options.deployment), show)
         if agent_settings.get(TerraformSettings).plan_key:
-            return await publisher.publish_signed(report, agent_settings)
+            clone, _ = locate_inventory(options.inventory)
+            return await publisher.publish_signed(report, agent_settings, clone)
         return await publisher.publish_unsigned(report)
 
 
@@ -70,7 +73,9 @@ class _Publisher:
         await self._write(report, code, steps)
         return code
 
-    async def publish_signed(self, report: CommitReport, settings: AgentSettings) -> int:
+    async def publish_signed(
+        self, report: CommitReport, settings: AgentSettings, clone: Path
+    ) -> int:
         # These are slow to import.
         from foretell.merges import overrides
         from foretell.merges.conversation import Conversation
@@ -81,7 +86,9 @@ class _Publisher:
         decision = overrides.OverrideDecision(report, self._list_required_fixes(report))
         try:
             key = (read_repository_key(settings) or "").encode()
-            conversation = await Conversation.read(self.client, key, self.scope, cutoff)
+            conversation = await Conversation.read(
+                self.client, key, scope=self.scope, cutoff=cutoff, clone=clone
+            )
             if decision.next_steps:
                 outdated = overrides.list_offers_for_other_files(report, conversation)
                 decision = replace(decision, outdated_offers=outdated)

@@ -15,6 +15,7 @@ from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,
+    PullRequestCommit,
     PullRequestReview,
     ReviewState,
     Vote,
@@ -87,6 +88,21 @@ class GithubHistory:
 
     async def get_author(self, number: int) -> str:
         return read_login(await self.github.get(self.repository, f"pulls/{number}"))
+
+    async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
+        # Gitea would compute the files of each commit. GitHub ignores these parameters.
+        query = {"files": "false", "verification": "false"}
+        commits = self.github.paginate(self.repository, f"pulls/{number}/commits", query)
+        return [
+            PullRequestCommit(
+                sha=commit["sha"],
+                parents=tuple(parent["sha"] for parent in commit["parents"]),
+                author=(commit["author"] or {}).get("login"),
+                committer=(commit["committer"] or {}).get("login"),
+                authored_at=datetime.fromisoformat(commit["commit"]["author"]["date"]),
+            )
+            async for commit in commits
+        ]
 
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         return [

@@ -45,6 +45,14 @@ class Gitlab:
             message += f". Check that FORETELL_GITLAB_TOKEN is {TOKEN_HINT}"
         raise make_status_error(response, message)
 
+    async def query(self, query: str, **variables: str | None) -> Any:
+        """Return the data of a GraphQL query."""
+        body = {"query": query, "variables": variables}
+        content = (await self.send("POST", "../graphql", body)).json()
+        if "errors" in content:
+            raise Unavailable(f"GitLab refused a GraphQL query: {content['errors']}")
+        return content["data"]
+
     async def paginate(self, path: str, **params: str) -> AsyncIterator[Any]:
         """Yield the items of all pages."""
         page = "1"
@@ -75,12 +83,8 @@ class Notes:
     async def is_edited(self, comment_id: int) -> bool:
         """Ask the GraphQL API, because a reaction also changes the REST API's `updated_at`."""
         query = f'{{ note(id: "gid://gitlab/Note/{comment_id}") {{ lastEditedBy {{ id }} }} }}'
-        content = (await self.gitlab.send("POST", "../graphql", {"query": query})).json()
-        if "errors" in content:
-            raise Unavailable(
-                f"GitLab cannot say who edited note {comment_id}: {content['errors']}"
-            )
-        return bool(content["data"]["note"] != {"lastEditedBy": None})
+        data = await self.gitlab.query(query)
+        return bool(data["note"] != {"lastEditedBy": None})
 
     async def create(self, body: str) -> int:
         response = await self.gitlab.send("POST", self.path, {"body": escape_quick_actions(body)})

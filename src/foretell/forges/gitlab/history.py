@@ -1,7 +1,7 @@
 """Read merged merge requests.
 
 Source: GitLab docs, "Merge requests API", "Merge request approvals API", "Project members API",
-"Emoji reactions API" and "Commits API".
+"Emoji reactions API", "Commits API" and "GraphQL API resources".
 """
 
 from collections.abc import Collection, Sequence
@@ -16,6 +16,7 @@ from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,
+    PullRequestCommit,
     PullRequestReview,
     ReviewState,
     Vote,
@@ -24,6 +25,16 @@ from foretell.model.pull_request import (
 _DEVELOPER: Final = 30
 _MAINTAINER: Final = 40
 _VOTES: Final = {"rocket": Vote.APPROVE, "thumbsdown": Vote.SKIP}
+_COMMIT_AUTHORS: Final = """
+query($id: MergeRequestID!, $after: String) {
+  mergeRequest(id: $id) {
+    commits(after: $after) {
+      nodes { sha author { username } }
+      pageInfo { hasNextPage endCursor }
+    }
+  }
+}
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +94,22 @@ class GitlabHistory:
     async def get_author(self, number: int) -> str:
         return str((await self._get(f"/merge_requests/{number}"))["author"]["username"])
 
+    async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
+        """Return the commits. GitLab links only their authors to accounts."""
+        commits = []
+        for sha, author in (await self._read_commit_authors(number)).items():
+            commit = await self._get(f"/repository/commits/{sha}", stats="false")
+            commits.append(
+                PullRequestCommit(
+                    sha=sha,
+                    parents=tuple(commit["parent_ids"]),
+                    author=author,
+                    committer=None,
+                    authored_at=datetime.fromisoformat(commit["authored_date"]),
+                )
+            )
+        return commits
+
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
         """Return the reviews that stand.
 
@@ -125,6 +152,22 @@ class GitlabHistory:
     async def list_receipts(self, commit: str) -> Collection[str]:
         path = f"{self.path}/repository/commits/{commit}/comments"
         return {comment["note"] async for comment in self.gitlab.paginate(path)}
+
+    async def _read_commit_authors(self, number: int) -> dict[str, str | None]:
+        """Return the user name for each commit. The REST API has only email addresses."""
+        request = await self._get(f"/merge_requests/{number}")
+        global_id = f"gid://gitlab/MergeRequest/{request['id']}"
+
+        authors = {}
+        cursor = None
+        while True:
+            data = await self.gitlab.query(_COMMIT_AUTHORS, id=global_id, after=cursor)
+            page = data["mergeRequest"]["commits"]
+            for commit in page["nodes"]:
+                authors[commit["sha"]] = (commit["author"] or {}).get("username")
+            if not page["pageInfo"]["hasNextPage"]:
+                return authors
+            cursor = page["pageInfo"]["endCursor"]
 
     async def _read_access_level(self, login: str) -> int:
         members = self.gitlab.paginate(f"{self.path}/members/all", query=login)

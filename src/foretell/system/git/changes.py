@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 
@@ -148,6 +149,25 @@ async def read_parents(repository: Path, sha: str) -> list[str]:
     """Return the ids of a commit's parents, even if a shallow clone doesn't contain them."""
     header = (await _run_git(repository, "cat-file", "commit", sha)).partition(b"\n\n")[0]
     return [parent.decode() for parent in re.findall(rb"^parent (\w+)$", header, re.MULTILINE)]
+
+
+async def read_commit_time(repository: Path, sha: str) -> datetime | None:
+    """Return a commit's committer date, or None if the clone doesn't have the commit."""
+    if not await find_merge_base(repository, sha, sha):
+        return None
+    seconds = await _run_git(repository, "log", "-1", "--format=%ct", "--end-of-options", sha, "--")
+    return datetime.fromtimestamp(int(seconds), UTC)
+
+
+async def merge_has_edits(repository: Path, sha: str) -> bool:
+    """Return whether a merge commit differs from all its parents in the same lines.
+
+    Returns False if the clone doesn't have the commit.
+    """
+    if not await find_merge_base(repository, sha, sha):
+        return False
+    diff = await _run_git(repository, "diff-tree", "--cc", "--text", "-U0", "--end-of-options", sha)
+    return b"\n@@@" in diff
 
 
 async def list_ancestors(repository: Path, sha: str, count: int) -> list[str]:

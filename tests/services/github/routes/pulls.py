@@ -74,6 +74,20 @@ def _list_reviews(github: GithubState, request: Request) -> Response:
     return paginate(request, reviews, dict)
 
 
+def _list_commits(github: GithubState, request: Request) -> Response:
+    """Return only the head, because the fake has no history."""
+    pull = github.pull(request.repo(github), request.get_path_number("pull_number"))
+    author = shapes.user(pull.head_author or pull.author)
+    head = {
+        "sha": pull.sha,
+        "parents": [{"sha": pull.base_sha}],
+        "author": author,
+        "committer": author,
+        "commit": {"author": {"date": shapes.format_time(pull.created_at)}},
+    }
+    return paginate(request, [head], dict)
+
+
 def _get_branch(github: GithubState, request: Request) -> Response:
     name = request.path_params["branch"]
     return Response(200, {"name": name, "commit": {"sha": request.repo(github).branches[name]}})
@@ -90,6 +104,7 @@ ROUTES = (
     Route("GET", _PULLS + "/{pull_number}", _READ, _get),
     Route("GET", _PULLS + "/{pull_number}/files", _READ, _list_files),
     Route("GET", _PULLS + "/{pull_number}/reviews", _READ, _list_reviews),
+    Route("GET", _PULLS + "/{pull_number}/commits", _READ, _list_commits),
     Route("GET", "/repos/{owner}/{repo}/branches/{branch}", _CONTENTS, _get_branch),
     Route("GET", "/repos/{owner}/{repo}/compare/{basehead}", _CONTENTS, _compare),
     Route("GET", "/repos/{owner}/{repo}/commits/{commit_sha}/pulls", _READ, _list_for_commit),

@@ -1,0 +1,67 @@
+"""Whom a real Gitea identifies as having commits in a pull request."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from foretell.forges.gitea.ci import open_repository
+from foretell.merges.contributors import find_contributors
+from foretell.system.settings import Settings
+from tests.real.gitea_server import OWNER, REVIEWER, Gitea, GiteaRepository, wait_for_next_second
+
+LINES = "a\nb\nc\nd\n"
+
+
+def click_update_branch(style: str, repository: GiteaRepository) -> None:
+    repository.gitea.call("POST", f"{repository.path}/pulls/1/update?style={style}", REVIEWER)
+
+
+def commit(repository: GiteaRepository, *options: str) -> None:
+    repository.git("rm", "guard.tf")
+    repository.git("commit", "--message=Tidy up", *options, user=REVIEWER)
+    repository.git("push", "--force", "origin", "feature")
+
+
+def amend(repository: GiteaRepository) -> None:
+    commit(repository, "--amend")
+
+
+def edit_in_merge(repository: GiteaRepository) -> None:
+    repository.git("merge", "--no-commit", "main")
+    commit(repository)
+
+
+ACTIONS: Mapping[str, Callable[[GiteaRepository], None]] = {
+    "update with a merge": partial(click_update_branch, "merge"),
+    "update with a rebase": partial(click_update_branch, "rebase"),
+    "commit": commit,
+    "amend": amend,
+    "edit in a merge commit": edit_in_merge,
+}
+
+
+@pytest.mark.parametrize("action", ACTIONS)
+async def test_only_work_of_their_own_disqualifies_a_reviewer(
+    gitea: Gitea, tmp_path: Path, action: str
+) -> None:
+    repository = gitea.create_repository(tmp_path, {"main.tf": LINES, "guard.tf": "guard\n"})
+    repository.add_writer(REVIEWER)
+    wait_for_next_second()
+    pull = repository.open_pull_request({"main.tf": LINES.replace("a", "A")})
+    repository.take_job()
+    repository.push("main", {"main.tf": LINES.replace("c", "C")})
+    repository.git("switch", "feature")
+    pull.wait_until_mergeable()
+
+    ACTIONS[action](repository)
+
+    job = repository.take_job()
+    job.check_out("0")
+    variables = job.variables | {"GITHUB_TOKEN": job.context["token"]}
+    async with open_repository(Settings(), variables) as client:
+        commits = await client.history.list_commits(pull.number)
+    assert REVIEWER in {commit.committer for commit in commits}
+    expected = {OWNER} if action.startswith("update") else {OWNER, REVIEWER}
+    assert await find_contributors(commits, job.checkout) == expected
