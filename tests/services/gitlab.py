@@ -180,6 +180,7 @@ class FakeGitlab:
         return {
             "id": _MERGE_REQUEST_ID,
             "iid": IID,
+            "target_branch": "main",
             "project_id": PROJECT,
             "sha": self.head,
             "author": {"username": "octocat"},

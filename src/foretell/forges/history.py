@@ -24,6 +24,14 @@ class BranchTip:
     commit: str
 
 
+@dataclass(frozen=True, slots=True)
+class PullRequestInfo:
+    """The account that opened a pull request, and the branch that it targets now."""
+
+    author: str
+    target_branch: str
+
+
 class MergeHistory(Protocol):
     """The pull requests of a repository. All methods raise the errors of `errors.py`."""
 
@@ -39,8 +47,8 @@ class MergeHistory(Protocol):
     async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
         """Return the reactions to a comment that are a `Vote`."""
 
-    async def get_author(self, number: int) -> str:
-        """Return the login of the person who has opened a pull request."""
+    async def get_pull_request(self, number: int) -> PullRequestInfo:
+        """Return the current state of a pull request."""
 
     async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
         """Return the commits of a pull request, in any order. GitHub lists at most 250."""

@@ -56,6 +56,8 @@ class CiJob:
     """Whether the job's merge commit may still be that with an earlier target branch."""
     missing_secrets: str = ""
     """If the job doesn't get the repository's secrets: Markdown that says why, and what to do."""
+    target_branch: str | None = None
+    """The branch that the pull request targeted when the job was triggered, if it's known."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,19 +54,29 @@ class Discussion:
 
     @classmethod
     def read(
-        cls, pull: MergedPullRequest, comments: Sequence[PullRequestComment], signer: RecordSigner
+        cls,
+        pull: MergedPullRequest,
+        comments: Sequence[PullRequestComment],
+        signer: RecordSigner,
+        branch: str,
     ) -> "Discussion":
-        """Find the records in the comments."""
+        """Find the records in the comments of a pull request that was merged into `branch`."""
         # An edited comment may have shown another plan while somebody read it.
         unedited = [comment for comment in comments if not comment.is_edited]
         posted = {
             comment.id: record.plans for record, comment in signer.find(PostedPlans, unedited)
         }
+        # A plan that passed only through an override for another branch approves nothing here.
+        plans = [
+            (record, comment)
+            for record, comment in signer.find(PlanRecord, unedited)
+            if record.override_branch in (None, branch)
+        ]
         progress, report = next(signer.find(ApplyRecord, comments), (None, None))
         return cls(
             pull,
             comments,
-            plans=list(signer.find(PlanRecord, unedited)),
+            plans=plans,
             posted=posted,
             progress=progress,
             report_id=report.id if report else None,

@@ -24,6 +24,7 @@ class Conversation:
     signer: RecordSigner
     cutoff: datetime
     author: str
+    target_branch: str
     contributors: frozenset[str]
     comments: Sequence[PullRequestComment]
 
@@ -35,17 +36,23 @@ class Conversation:
         ref = client.job.ref
         assert ref.pr_number is not None, "a job has a pull request"
         signer = RecordSigner(key, f"{ref.owner}/{ref.repo}", ref.pr_number, scope)
-        author = await retry_request(partial(client.history.get_author, ref.pr_number))
+        pull = await retry_request(partial(client.history.get_pull_request, ref.pr_number))
         comments = await retry_request(partial(client.history.list_comments, ref.pr_number))
         commits = await retry_request(partial(client.history.list_commits, ref.pr_number))
         return cls(
             client,
             signer,
             cutoff,
-            author=author,
+            author=pull.author,
+            target_branch=pull.target_branch,
             contributors=await find_contributors(commits, clone),
             comments=comments,
         )
+
+    @property
+    def is_retargeted(self) -> bool:
+        """Whether the job is for an earlier target branch, as the re-run of an old job is."""
+        return self.client.job.target_branch not in (None, self.target_branch)
 
     async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str:
         """Return why the person behind a review or a reaction has no say, or "" if they have."""

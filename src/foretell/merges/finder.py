@@ -152,7 +152,7 @@ class MergeFinder:
 
     async def _read_discussion(self, pull: MergedPullRequest) -> Discussion:
         comments = await retry_request(partial(self.history.list_comments, pull.number))
-        return Discussion.read(pull, comments, self.make_signer(pull.number))
+        return Discussion.read(pull, comments, self.make_signer(pull.number), self.tip.branch)
 
     async def _find_base(self, discussion: Discussion, pulls: Sequence[MergedPullRequest]) -> str:
         """Return a commit without the changes. After a rebase, the parent has most of them."""

@@ -82,8 +82,17 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
     Call it only if overrides can unblock the report, or if nothing blocks.
     """
     signer, blockers = conversation.signer, _list_blockers(report)
+    if conversation.is_retargeted:
+        step = (
+            "The target branch has changed since this job was triggered. Push to start a new job."
+        )
+        return OverrideDecision(report, [step] if blockers else [])
+
     digests = sorted(blocker.digest for blocker in blockers)
-    offer = OverrideOffer(signer.digest(report.change_digest), signer.digest(digests))
+    offer = OverrideOffer(
+        change=signer.digest(report.change_digest),
+        blockers=signer.digest(conversation.target_branch, digests),
+    )
     comment = _find_offer(offer, conversation)
     outdated = [other.id for other in _list_offers(conversation) if other is not comment]
     if not blockers:

@@ -23,7 +23,7 @@ from foretell.merges.schedule import name_stacks
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request import PullRequestComment, ReviewState, Vote
-from foretell.model.rollup import InvocationState, TargetState
+from foretell.model.rollup import InvocationState, TargetRollup, TargetState
 from foretell.report.markdown.escape import escape_inline
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.local.agent import TerraformAgent
@@ -62,8 +62,17 @@ async def sign_plans(
             removed.append(name)
     # Only a removal needs the base, so the comment usually stays if only the branch moves.
     base = report.base if removed else ""
-    head, overridden_at = conversation.client.job.ref.sha, min(override_times, default=None)
-    record = PlanRecord(head, passed, plans, base, overridden, overridden_at)
+    record = PlanRecord(
+        head=conversation.client.job.ref.sha,
+        passed=passed,
+        stacks=plans,
+        base=base,
+        overridden=overridden,
+        overridden_at=min(override_times, default=None),
+        override_branch=conversation.target_branch
+        if any(map(_is_overridden, report.targets))
+        else None,
+    )
 
     previous = find_same_plans(record, signer, conversation.comments)
     continued = continue_record(record, *previous) if previous else record
@@ -78,6 +87,10 @@ async def sign_plans(
 
     steps = await _list_steps(continued, removed, conversation) if passed else []
     return SignedPlans(attach, steps)
+
+
+def _is_overridden(rollup: TargetRollup) -> bool:
+    return any(verdict.overridden_by for verdict in rollup.verdicts)
 
 
 def find_same_plans(

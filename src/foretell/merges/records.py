@@ -47,6 +47,8 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     """If earlier comments showed the same plans without a gap: when the first was posted."""
     earlier_heads: tuple[str, ...] = ()
     """The commits of those comments."""
+    override_branch: str | None = None
+    """The target branch for which the overrides were given. Earlier versions didn't record it."""
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):
@@ -67,7 +69,10 @@ class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OverrideOffer(msgspec.Struct, frozen=True, array_like=True):
-    """What a reaction overrides: keyed digests of the changed files, and of all that blocks."""
+    """What a reaction overrides: keyed digests of the changed files, and of all that blocks.
+
+    `blockers` also covers the target branch, so that retargeting voids an override.
+    """
 
     change: bytes
     blockers: bytes

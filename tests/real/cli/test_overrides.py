@@ -229,3 +229,20 @@ async def test_people_cannot_override_their_own_commits(review: Review) -> None:
 
     assert await review.plan() == "blocked"
     assert "they have commits in this pull request" in review.report
+
+
+async def test_retargeting_voids_an_override(review: Review) -> None:
+    event = review.shop.folder / "event.json"
+    event.write_text(event.read_text().replace('"main"', '"staging"'))
+    review.branches.git("update-ref", "refs/remotes/origin/staging", "main")
+    review.pull.base_ref = "staging"
+    await review.plan()
+    review.react("kim")
+    assert await review.plan() == "review"
+
+    review.pull.base_ref = "main"
+    assert await review.plan() == "blocked", "a re-run of the job for staging"
+
+    write_event(event, review.pull.sha)
+    assert await review.plan() == "blocked"
+    assert [offer.reactions for offer in review.offers] == [[]]

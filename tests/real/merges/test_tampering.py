@@ -51,7 +51,7 @@ class Attack:
         finder = MergeFinder(
             history, unused, unused, unused, datetime.min.replace(tzinfo=UTC), print
         )
-        discussion = Discussion.read(pull, await history.list_comments(1), SIGNER)
+        discussion = Discussion.read(pull, await history.list_comments(1), SIGNER, "main")
         return await finder._read_approvals(discussion, contributors=())
 
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from msgspec import structs
 
 from foretell.merges.approvals import (
     Approvals,
@@ -88,7 +89,7 @@ def decide(
     reactions: Sequence[CommentReaction] = (),
     cutoff: int = 0,
 ) -> Approvals:
-    discussion = Discussion.read(PULL, comments, SIGNER)
+    discussion = Discussion.read(PULL, comments, SIGNER, "main")
     writers = discussion.list_candidates([*reviews, *reactions]) - {"reader"}
     return read_approvals(
         discussion, reviews, reactions, writers=writers, contributors={"pusher"}, cutoff=at(cutoff)
@@ -258,7 +259,9 @@ def test_a_resource_that_drops_out_of_a_plan_does_not_count_as_applied() -> None
 def test_old_pull_requests_without_a_record_are_left_alone() -> None:
     def select(*bodies: str) -> list[int]:
         pulls = {replace(PULL, number=n): [comment(body)] for n, body in enumerate(bodies)}
-        discussions = [Discussion.read(pull, comments, SIGNER) for pull, comments in pulls.items()]
+        discussions = [
+            Discussion.read(pull, comments, SIGNER, "main") for pull, comments in pulls.items()
+        ]
         return [discussion.pull.number for discussion in select_unfinished(discussions)]
 
     done, failed = report(StackState.APPLIED), report(StackState.FAILED)
@@ -285,7 +288,7 @@ def test_a_long_report_keeps_its_record_and_its_failures() -> None:
     assert len(body) <= 16_000
     assert "| db | ❌ Failed |" in body
     assert "````\n```\n@kim\n````" in body
-    progress = Discussion.read(PULL, [comment(body)], SIGNER).progress
+    progress = Discussion.read(PULL, [comment(body)], SIGNER, "main").progress
     assert progress
     assert (len(progress.finished), progress.is_complete) == (500, False)
 
@@ -371,3 +374,12 @@ def test_an_override_expires() -> None:
     comments = [comment(SIGNER.attach(record, "the plan"))]
     assert decide(comments).overridden
     assert not decide(comments, cutoff=2).overridden
+
+
+@pytest.mark.parametrize("branch", ["main", "staging"])
+def test_an_override_counts_only_after_a_merge_into_its_branch(branch: str) -> None:
+    record = structs.replace(
+        RECORD, overridden={"db": ("denial",)}, overridden_at=at(1), override_branch=branch
+    )
+    approvals = decide([comment(SIGNER.attach(record, "the plan"))])
+    assert bool(approvals.overridden) == bool(approvals.reviewed) == (branch == "main")

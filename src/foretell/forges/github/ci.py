@@ -86,6 +86,7 @@ def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
         refused_write="comment" if is_fork else "",
         may_have_old_merge=read_event(environ).get("action") == "edited",
         missing_secrets=_explain_missing_secrets(environ, is_fork=is_fork),
+        target_branch=branch or None,
     )
 
 
@@ -126,7 +127,7 @@ def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJo
         raise InvalidRequest(f"the merge queue's branch {group['head_ref']} names no pull request")
     ref = CommitRef(repository.owner, repository.name, group["head_sha"], int(number[1]))
     branch = group["base_ref"].removeprefix("refs/heads/")
-    return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True)
+    return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True, target_branch=branch)
 
 
 def _read_files_url(environ: Mapping[str, str], pull: Any) -> str:

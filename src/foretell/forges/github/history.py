@@ -10,7 +10,7 @@ from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import is_written_by, was_edited
-from foretell.forges.history import MAX_MERGED, BranchTip
+from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
 from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
@@ -86,8 +86,9 @@ class GithubHistory:
             if reaction["content"] in _VOTES
         ]
 
-    async def get_author(self, number: int) -> str:
-        return read_login(await self.github.get(self.repository, f"pulls/{number}"))
+    async def get_pull_request(self, number: int) -> PullRequestInfo:
+        pull = await self.github.get(self.repository, f"pulls/{number}")
+        return PullRequestInfo(read_login(pull), pull["base"]["ref"])
 
     async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
         # Gitea would compute the files of each commit. GitHub ignores these parameters.

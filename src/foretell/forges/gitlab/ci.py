@@ -156,6 +156,7 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
         url=environ.get("CI_JOB_URL", ""),
         files_url=f"{project_url}/-/blob/{head}/" if project_url else "",
         pipeline_sha=commit,
+        target_branch=branch or None,
     )
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from foretell.forges.gitlab.client import Gitlab, Notes
-from foretell.forges.history import MAX_MERGED, BranchTip
+from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
 from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
@@ -91,8 +91,9 @@ class GitlabHistory:
             if emoji["name"] in _VOTES
         ]
 
-    async def get_author(self, number: int) -> str:
-        return str((await self._get(f"/merge_requests/{number}"))["author"]["username"])
+    async def get_pull_request(self, number: int) -> PullRequestInfo:
+        request = await self._get(f"/merge_requests/{number}")
+        return PullRequestInfo(request["author"]["username"], request["target_branch"])
 
     async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
         """Return the commits. GitLab links only their authors to accounts."""
