@@ -102,14 +102,21 @@ class Gitea:
         path = f"/api/actions/runner.v1.RunnerService/{method}"
         return self._http.post(path, headers=headers, json=body).raise_for_status().json()
 
-    def create_repository(self, folder: Path, files: Files) -> "GiteaRepository":
+    def create_repository(
+        self, folder: Path, files: Files, organization: str | None = None
+    ) -> "GiteaRepository":
         """Create a public repository with `files` and the documented workflow on `main`.
 
         The working copy and the jobs' files are kept in `folder`.
         """
         name = f"shop-{next(self._repository_numbers)}"
-        self.call("POST", "user/repos", name=name, default_branch="main")
-        repository = GiteaRepository(self, f"{OWNER}/{name}", folder)
+        self.call(
+            "POST",
+            f"orgs/{organization}/repos" if organization else "user/repos",
+            name=name,
+            default_branch="main",
+        )
+        repository = GiteaRepository(self, f"{organization or OWNER}/{name}", folder)
         workflow = read_documented_workflow("Gitea and Forgejo")
         repository.push("main", {".gitea/workflows/plan.yml": workflow, **files})
         return repository
@@ -206,6 +213,15 @@ class GiteaPullRequest:
 
     def add_comment(self, user: str, body: str) -> None:
         self.repository.gitea.call("POST", self._comments_path, user, body=body)
+
+    def find_comment(self, text: str) -> Any:
+        """Return the newest comment that contains `text`."""
+        return [comment for comment in self.list_comments() if text in comment["body"]][-1]
+
+    def react(self, user: str, text: str, content: str) -> None:
+        """React to the newest comment that contains `text`."""
+        path = f"{self.repository.path}/issues/comments/{self.find_comment(text)['id']}/reactions"
+        self.repository.gitea.call("POST", path, user, content=content)
 
     def approve(self, user: str) -> None:
         wait_for_next_second()  # a review counts only if it's newer than the plan

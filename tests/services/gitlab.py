@@ -63,6 +63,7 @@ class FakeGitlab:
         self.faults: list[Response] = []
         self.main = ""
         self.head_author = "octocat"
+        self.head_parent = "0" * 40
         self.merge: dict[str, str | None] = {}
         """`merge_commit_sha` and `squash_commit_sha`, once it's merged."""
         self.access_levels: dict[str, int] = {}
@@ -129,7 +130,7 @@ class FakeGitlab:
         return self._emoji[id]
 
     async def _get_commit(self, sha: str) -> Any:
-        return {"id": sha, "parent_ids": ["0" * 40], "authored_date": _format_now()}
+        return {"id": sha, "parent_ids": [self.head_parent], "authored_date": _format_now()}
 
     async def _query(self, body: dict[str, Any]) -> Any:
         if "mergeRequest" in body["query"]:

@@ -153,7 +153,7 @@ class RevisionInventories:
 
         A removed deployment gets an empty head inventory.
         """
-        base, head = _split_by_deployment(self.base), _split_by_deployment(self.head)
+        base, head = split_by_deployment(self.base), split_by_deployment(self.head)
         deployments = {
             deployment.slug: deployment
             for deployment in (*self.base.inventory.deployments, *self.head.inventory.deployments)
@@ -175,7 +175,7 @@ class RevisionInventories:
         ]
 
 
-def _split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:
+def split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:
     """Return the inventory to plan each deployment with.
 
     A discovered one gets only its own items, so that the cost of selectors grows linearly.
@@ -273,7 +273,7 @@ def add_discovered(
     warnings = (
         f"warning: the selector of policy {policy.name} matches no discovered target"
         for policy in head.inventory.policies
-        if not matches_any_target(policy, _split_by_deployment(head).values())
+        if not matches_any_target(policy, split_by_deployment(head).values())
     )
     has_changed = cache(files.has_changed)  # many stacks call the same modules
     questions = (item for item in repository.list_questions() if any(map(has_changed, item.paths)))
@@ -482,7 +482,7 @@ def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list
 def _borrow_deployments(
     listed: LoadedInventory, listed_folder: Path, own: LoadedInventory, own_folder: Path
 ) -> LoadedInventory:
-    """Return `listed` for another revision, whose inventory `own` only keeps its policies.
+    """Return `listed` for another revision, whose inventory `own` keeps policies and approvers.
 
     Leaves out the deployments that use a path which exists in `listed_folder`, but not there.
     """
@@ -497,7 +497,8 @@ def _borrow_deployments(
 
     deployments = tuple(filter(has_its_paths, inventory.deployments))
     policies = own.inventory.policies
-    return replace(listed, inventory=replace(inventory, deployments=deployments, policies=policies))
+    inventory = replace(inventory, deployments=deployments, policies=policies)
+    return replace(listed, inventory=inventory, approvers=own.approvers)
 
 
 def choose_inventory_path(paths: Sequence[Path], *folders: Path) -> Path:

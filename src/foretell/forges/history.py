@@ -62,6 +62,13 @@ class MergeHistory(Protocol):
     async def is_admin(self, login: str) -> bool | None:
         """Return whether a person administers the repository, or None if the forge won't say."""
 
+    async def list_team_members(self, team: str) -> Collection[str]:
+        """Return the users in a team such as `acme/sre`.
+
+        Raises:
+            Forbidden: The token can't see the team. The message names the missing permission.
+        """
+
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Attach a short line to a commit, in a place where writers can't change or delete it."""
 

@@ -14,6 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.gate.blocking import mark_blocking_files
 from foretell.gate.other_files import excuse_other_files
 from foretell.kubernetes.renderers import find_file_renderer
+from foretell.model.approvers import ApproverRule
 from foretell.model.commit import ChangedFile
 from foretell.model.context import Source
 from foretell.model.doubt import Assumption
@@ -31,6 +32,7 @@ class PlannedChange:
     the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,
     `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
     If a pull request changes the policies, `head_policies` has those that apply after its merge.
+    `approvers` has a pull request's approver rules from both revisions.
     """
 
     base: Source
@@ -46,6 +48,7 @@ class PlannedChange:
     compare: CompareSettings
     assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
+    approvers: tuple[ApproverRule, ...] = ()
     head_policies: Sequence[Policy] = ()
     proposals: Mapping[str, tuple[str, Any]] | None = None
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)

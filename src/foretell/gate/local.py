@@ -17,12 +17,15 @@ from foretell.discovery.revisions import (
     DEFAULT_FILE,
     RepositoryOrigin,
     RepositoryRevision,
+    RevisionInventories,
     choose_inventory_path,
+    differ_in_more_than_stacks,
     find_inventory,
     read_inventories,
 )
 from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.gate.approvers import check_approvers, list_weakenings
 from foretell.gate.change import PlannedChange
 from foretell.inventory.load import load_inventory
 from foretell.model.commit import CommitReport
@@ -99,6 +102,7 @@ async def read_local_change(
     )
     for note in inventories.notes:
         tell(note)
+    _review_approvers(inventories, tell)
 
     sources = Sources(make_agent_settings(settings, trusted=True))
     changes = await sources.compare(base.source, head.source)
@@ -121,6 +125,17 @@ async def read_local_change(
         proposals=inventories.proposals,
         guessed_defaults=inventories.guessed_defaults,
     )
+
+
+def _review_approvers(inventories: RevisionInventories, tell: Callable[[str], None]) -> None:
+    base = inventories.base
+    head = inventories.head
+    # The head's stacks may have been discovered with the base's settings.
+    if not differ_in_more_than_stacks(base.discovery, head.discovery):
+        check_approvers(head.approvers, head)
+
+    for weakening in list_weakenings(base.approvers, head.approvers, inventories):
+        tell(f"warning: {weakening}")
 
 
 def name_version(report: CommitReport, tag: str) -> CommitReport:

@@ -24,6 +24,7 @@ from foretell.discovery.revisions import (
 )
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
+from foretell.gate.approvers import check_approvers, list_weakenings
 from foretell.gate.change import PlannedChange
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
@@ -106,6 +107,8 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
             all_inputs, configs.approved, files, current, has_other_changes
         )
 
+    check_approvers(proposed.approvers, configs.planned.head)
+    weakenings = list_weakenings(current.approvers, proposed.approvers, configs.planned)
     changes_policies = current.inventory.policies != proposed.inventory.policies
     return PlannedChange(
         base=files.base,
@@ -125,7 +128,8 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         assumptions=configs.planned.assumptions,
         proposals=configs.planned.proposals,
         guessed_defaults=configs.planned.guessed_defaults,
-        inventory_changes=tuple(inventory_changes),
+        inventory_changes=(*weakenings, *inventory_changes),
+        approvers=tuple(sorted({*current.approvers, *proposed.approvers})),
     )
 
 
@@ -286,6 +290,7 @@ def _list_settings(loaded: LoadedInventory) -> dict[str, object]:
     return {
         "workspace": loaded.workspace,
         "deployments": loaded.lists_deployments,
+        "approvers": loaded.approvers,
         "ignore": loaded.compare.ignore,
         "checks": loaded.compare.checks,
         "maskNames": loaded.compare.mask_names,

@@ -2,12 +2,13 @@
 
 An approval is a review or a reaction, because people with write access can edit the comments of
 others. It counts if it's recent, from another person with write access, and newer than a signed
-comment with the plan that nobody has edited.
+comment with the plan that nobody has edited. One such approval is enough, unless the inventory's
+`approvers` require more. Reviews and reactions for the same plan then add up.
 """
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
 
@@ -21,6 +22,7 @@ from foretell.merges.records import (
     PostedPlans,
     RecordSigner,
 )
+from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.digest import digest
 from foretell.model.pull_request import (
     CommentReaction,
@@ -127,38 +129,78 @@ class Discussion:
 
 
 @dataclass(frozen=True, slots=True)
-class Approvals:
-    """What people have decided about the stacks of a pull request.
+class Requirements:
+    """The approver rules of each stack, all of which must be met, and the teams that they name."""
 
-    `reviewed` has the plans that a review approves, or else `objection` says why there are none.
-    `confirmed` has those that a reaction approves, and `pending` those of each comment that still
-    waits for one. `skipped` says who chose not to apply a stack, and `canceled_by` who chose that
-    for all stacks that are left.
+    rules: Mapping[str, Collection[ApproverRule]] = field(default_factory=dict)
+    teams: TeamMembers = field(default_factory=TeamMembers)
+
+    def list_shortfalls(self, name: str, people: Collection[str]) -> list[str]:
+        """Return an explanation for each rule of a stack that these people don't satisfy."""
+        rules = sorted(self.rules.get(name, ()))
+        shortfalls = [rule.explain_shortfall(people, self.teams) for rule in rules]
+        return [shortfall for shortfall in shortfalls if shortfall]
+
+
+@dataclass(frozen=True, slots=True)
+class Approvals:
+    """The decisions of people about the stacks of a pull request.
+
+    Attributes:
+        objection: Why no review counts, or "" if one does.
+        reviewed: The plans that the `reviewers` have approved, by stack.
+        confirmations: Each plan that a reaction approves, with the person who reacted.
+        pending: The plans of each comment that can still get approvals.
+        skipped: Who chose not to apply a stack.
+        canceled_by: Who chose not to apply any of the remaining stacks.
+        overridden: The digests of each stack's overridden denials, unless they have expired.
     """
 
     objection: str
+    reviewers: Collection[str]
     reviewed: Mapping[str, PlanDigests]
-    confirmed: Sequence[Approval]
+    confirmations: Sequence[tuple[Approval, str]]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
-    overridden: Mapping[str, Sequence[str]]
-    """As in `PlanRecord`, unless those overrides have expired."""
     canceled_by: str | None
+    overridden: Mapping[str, Sequence[str]]
+    requirements: Requirements = field(default_factory=Requirements)
+
+    @property
+    def confirmed(self) -> list[Approval]:
+        """The plans that at least one reaction approves."""
+        return [approval for approval, _ in self.confirmations]
 
     def select(self, name: str, *, is_removed: bool) -> list[Approval]:
-        """Return the approvals of a stack, used or not. A review isn't enough to destroy one."""
-        approvals = [approval for approval in self.confirmed if approval.stack == name]
-        if name in self.reviewed and not is_removed:
-            approvals.append(Approval(name, self.reviewed[name], receipts=0))
-        return approvals
+        """Return the plans of a stack that enough people have approved, whether used or not."""
+        votes = self._list_votes(name, is_removed=is_removed)
+        return [
+            approval
+            for approval in dict.fromkeys(approval for approval, _ in votes)
+            if not self.list_shortfalls(approval, is_removed=is_removed)
+        ]
+
+    def list_shortfalls(self, plan: Approval, *, is_removed: bool) -> list[str]:
+        """Return an explanation for each approver rule that a plan doesn't meet yet."""
+        people = self.list_people(plan, is_removed=is_removed)
+        return self.requirements.list_shortfalls(plan.stack, people)
+
+    def list_people(self, plan: Approval, *, is_removed: bool) -> set[str]:
+        """Return the people who have approved exactly this plan."""
+        votes = self._list_votes(plan.stack, is_removed=is_removed)
+        return {person for approval, person in votes if approval.key == plan.key}
+
+    def _list_votes(self, name: str, *, is_removed: bool) -> list[tuple[Approval, str]]:
+        votes = [(plan, person) for plan, person in self.confirmations if plan.stack == name]
+        if name in self.reviewed and not is_removed:  # a review isn't enough to destroy a stack
+            reviewed = Approval(name, self.reviewed[name], receipts=0)
+            votes += [(reviewed, person) for person in self.reviewers]
+        return votes
 
     def is_pending(self, plans: Iterable[Approval]) -> bool:
         """Return whether one comment already asks to approve exactly these plans."""
-
-        def identify(approvals: Iterable[Approval]) -> set[tuple[str, bytes, int]]:
-            return {(item.stack, item.plan.approval, item.receipts) for item in approvals}
-
-        return identify(plans) in map(identify, self.pending)
+        keys = {plan.key for plan in plans}
+        return any(keys == {plan.key for plan in posted} for posted in self.pending)
 
     def differs_only_in_files(self, name: str, plan: PlanDigests) -> bool:
         """Return whether a plan has the reviewed changes, backend, providers and modules."""
@@ -167,7 +209,7 @@ class Approvals:
 
     def explain_refusal(self, name: str, receipts: int, *, is_removed: bool) -> str:
         """Return why a plan that isn't among the approved ones needs an approval."""
-        approvals = self.select(name, is_removed=is_removed)
+        approvals = [approval for approval, _ in self._list_votes(name, is_removed=is_removed)]
         if any(approval.receipts == receipts for approval in approvals):
             return "its plan differs from the approved one"
         if approvals:
@@ -225,28 +267,44 @@ def read_approvals(
     `contributors` have commits in the pull request. Like its author, they can object and cancel,
     but not approve. An approval from before `cutoff` has expired.
     """
-    canceled_by = _find_canceler(discussion, reactions, writers)
     others = set(writers) - {discussion.pull.author, *contributors}
     reviews = [review for review in reviews if review.author in writers]
-    objection = _find_objection(discussion, reviews, others, cutoff)
-    stacks = {} if objection or discussion.record is None else discussion.record.stacks
-    confirmed, pending, skipped = list[Approval](), dict(discussion.posted), dict[str, str]()
+    reviewers, objection = _evaluate_reviews(discussion, reviews, others, cutoff)
+    record = discussion.record
+    stacks = record.stacks if record and reviewers else {}
+
+    confirmations: list[tuple[Approval, str]] = []
+    pending = dict(discussion.posted)
+    skipped: dict[str, str] = {}
     newest = {plan.stack: id for id, plans in discussion.posted.items() for plan in plans}
-    for reaction in (reaction for reaction in reactions if reaction.author in others):
+    for reaction in reactions:
+        if reaction.author not in others:
+            continue
+
         posted = discussion.posted.get(reaction.comment_id, ())
+        if reaction.vote is Vote.APPROVE and reaction.created_at >= cutoff:
+            confirmations += [(plan, reaction.author) for plan in posted]
+            continue
+
         pending.pop(reaction.comment_id, None)  # so the plan is posted again after the expiry
         if reaction.vote is Vote.SKIP:
             # On a plan that a later comment has replaced, it only rejects that plan.
             current = (plan.stack for plan in posted if newest[plan.stack] == reaction.comment_id)
             skipped |= dict.fromkeys(current, reaction.author)
-        elif reaction.created_at >= cutoff:
-            confirmed += posted
-    reviewed = {name: plan for name, plan in stacks.items() if plan}
+
     overridden: Mapping[str, Sequence[str]] = {}
-    if (record := discussion.record) and record.overridden_at and record.overridden_at >= cutoff:
+    if record and record.overridden_at and record.overridden_at >= cutoff:
         overridden = record.overridden
+
     return Approvals(
-        objection, reviewed, confirmed, list(pending.values()), skipped, overridden, canceled_by
+        objection=objection,
+        reviewers=reviewers,
+        reviewed={name: plan for name, plan in stacks.items() if plan},
+        confirmations=confirmations,
+        pending=list(pending.values()),
+        skipped=skipped,
+        canceled_by=_find_canceler(discussion, reactions, writers),
+        overridden=overridden,
     )
 
 
@@ -295,25 +353,31 @@ def make_code(name: str, plan: PlanDigests) -> str:
     return digest("code1", name, plan.approval)[-8:]
 
 
-def _find_objection(
+def _evaluate_reviews(
     discussion: Discussion,
     reviews: Sequence[PullRequestReview],
-    others: Collection[str],
+    eligible: Collection[str],
     cutoff: datetime,
-) -> str:
-    """Return why the reviews don't approve the pull request's plan, or ""."""
+) -> tuple[list[str], str]:
+    """Return the `eligible` people whose reviews approve the plan, and the reason if none does."""
     if (record := discussion.record) is None:
-        return "the pull request has no signed and unedited plan of its last commit"
+        return [], "the pull request has no signed and unedited plan of its last commit"
     if not record.passed:
-        return "the check of the pull request failed"
+        return [], "the check of the pull request failed"
     if objections := list_standing_reviews(reviews, ReviewState.CHANGES_REQUESTED):
-        return f"{objections[0].author} requested changes"
-    approvals = list_standing_reviews(reviews, ReviewState.APPROVED)
-    approvals = [review for review in approvals if review.author in others]
-    if not approvals:
-        return "no other person with write access and no commits in the pull request approved it"
+        return [], f"{objections[0].author} requested changes"
+
     if len(discussion.plans) > 1:  # nobody knows which of them a reviewer has read
         record = structs.replace(record, shown_since=None, earlier_heads=())
     posted_at = max(comment.created_at for _, comment in discussion.plans)
-    reasons = [explain_void_review(review, record, posted_at, cutoff) for review in approvals]
-    return reasons[-1] if all(reasons) else ""
+
+    reviewers = []
+    objection = "no other person with write access and no commits in the pull request approved it"
+    for review in list_standing_reviews(reviews, ReviewState.APPROVED):
+        if review.author not in eligible:
+            continue
+        if reason := explain_void_review(review, record, posted_at, cutoff):
+            objection = reason
+        else:
+            reviewers.append(review.author)
+    return reviewers, "" if reviewers else objection

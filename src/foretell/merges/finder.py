@@ -7,9 +7,9 @@ that affects it.
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
 
 from foretell.errors import InvalidRequest
@@ -23,7 +23,9 @@ from foretell.merges.approvals import (
     select_unfinished,
 )
 from foretell.merges.contributors import find_contributors
+from foretell.merges.protection import list_commits_before_merge
 from foretell.merges.records import FailedApply, RecordSigner
+from foretell.merges.requirements import RequirementsReader
 from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
 from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.model.pull_request import CommentReaction, MergedPullRequest
@@ -68,7 +70,7 @@ class Merge:
         return name in self.targets and self.targets[name].is_removed
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class MergeFinder:
     """Reads the pull requests up to `tip`. `deployment` is a slug, or "" for all deployments.
 
@@ -82,6 +84,10 @@ class MergeFinder:
     cutoff: datetime
     log: Callable[[str], None]
     deployment: str = ""
+
+    @cached_property
+    def _requirements(self) -> RequirementsReader:
+        return RequirementsReader(self.history, self.repository, self.tip.commit, self.log)
 
     async def find(self) -> list[Merge]:
         """Return the unfinished pull requests, newest first. Raises ForetellError."""
@@ -206,6 +212,10 @@ class MergeFinder:
         commits = await retry_request(partial(self.history.list_commits, pull.number))
         contributors = await find_contributors(commits, self.repository.root)
         approvals = await self._read_approvals(discussion, contributors)
+
+        all_pulls = [other.pull for other in discussions]
+        before = await list_commits_before_merge(pull, commits, all_pulls, self.repository.root)
+        approvals = replace(approvals, requirements=await self._requirements.read(targets, before))
 
         signer = self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))

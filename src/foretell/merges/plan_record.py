@@ -85,7 +85,18 @@ async def sign_plans(
                 return comment.body
         return attach_plan_record(continued, signer, format_text, limit)
 
-    steps = await _list_steps(continued, removed, conversation) if passed else []
+    if not passed:
+        return SignedPlans(attach, [])
+
+    steps = await _list_steps(continued, removed, conversation)
+    changing = {
+        target.environment_name
+        for name, (target, _) in stacks.items()
+        if plans[name] != _NO_CHANGES
+    }
+    for rule in report.approvers:
+        if rule.environment in changing:
+            steps.append(f"The environment {escape_inline(rule.describe())}.")
     return SignedPlans(attach, steps)
 
 

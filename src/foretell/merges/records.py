@@ -61,6 +61,11 @@ class Approval(msgspec.Struct, frozen=True, array_like=True):
     plan: PlanDigests
     receipts: int
 
+    @property
+    def key(self) -> tuple[str, bytes, int]:
+        """Identifies the approval, even if a record had no room for the details of its plan."""
+        return self.stack, self.plan.approval, self.receipts
+
 
 class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
     """The plans that one comment shows. A reaction to it decides about all of them."""

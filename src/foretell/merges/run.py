@@ -19,7 +19,7 @@ from foretell.merges.comments import (
     shorten_error,
 )
 from foretell.merges.finder import Merge
-from foretell.merges.records import ApplyRecord, FailedApply, shrink_progress
+from foretell.merges.records import ApplyRecord, Approval, FailedApply, shrink_progress
 from foretell.merges.resume import ApplyJob
 from foretell.merges.schedule import (
     ShownPlan,
@@ -225,19 +225,12 @@ class ApplyRun:
         self, name: str, merge: Merge, permit: ApplyPermit, plan: ShownPlan
     ) -> StackProgress:
         receipts, is_removed = merge.receipts[name], merge.is_removed(name)
-        other = merge.overtaken_by.get(name)
-        if permit.cut_off_apply:
-            reason = _CUT_OFF
-        elif permit.begun and not permit.begun_patterns:
-            reason = "it's unknown which changes the failed apply has completed"
-        elif permit.begun:
-            reason = "its plan has other changes than those that the failed apply didn't complete"
-        elif other and not receipts and merge.approvals.differs_only_in_files(name, plan.digests):
-            reason = (
-                f"its changes are the reviewed ones, but pull request {other} changed its files"
-            )
-        else:
-            reason = merge.approvals.explain_refusal(name, receipts, is_removed=is_removed)
+        needed = Approval(name, plan.digests, receipts)
+        reasons = merge.approvals.list_shortfalls(needed, is_removed=is_removed)
+        if not merge.approvals.list_people(needed, is_removed=is_removed):
+            reasons.insert(0, _explain_missing_approval(name, merge, permit, plan.digests))
+        reason = "; ".join(reasons)
+
         self.log(f"\n{name}\n{plan.text}")
         waiting = self._waiting[name] = WaitingPlan(name, receipts, reason, plan, is_removed)
         return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
@@ -301,6 +294,24 @@ class ApplyRun:
             if not merge.approvals.is_pending(plan.approval for plan in plans):
                 body = format_plan_comment(plans, merge.signer, self.client.job_url, COMMENT_LIMIT)
                 await retry_request(partial(comments.create, body))
+
+
+def _explain_missing_approval(
+    name: str, merge: Merge, permit: ApplyPermit, plan: PlanDigests
+) -> str:
+    """Return why no earlier approval covers a stack's current plan."""
+    if permit.cut_off_apply:
+        return _CUT_OFF
+    if permit.begun and not permit.begun_patterns:
+        return "it's unknown which changes the failed apply has completed"
+    if permit.begun:
+        return "its plan has other changes than those that the failed apply didn't complete"
+
+    receipts = merge.receipts[name]
+    other = merge.overtaken_by.get(name)
+    if other and not receipts and merge.approvals.differs_only_in_files(name, plan):
+        return f"its changes are the reviewed ones, but pull request {other} changed its files"
+    return merge.approvals.explain_refusal(name, receipts, is_removed=merge.is_removed(name))
 
 
 def _select_targets(by_stack: Mapping[str, T], merge: Merge) -> dict[str, T]:

@@ -22,6 +22,7 @@ from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory
+from foretell.merges.protection import StackIdentity
 from foretell.merges.schedule import (
     Graph,
     ShownPlan,
@@ -29,6 +30,7 @@ from foretell.merges.schedule import (
     StackState,
     name_stacks,
 )
+from foretell.model.approvers import ApproverRule
 from foretell.model.context import DispatchContext, Source
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
@@ -81,6 +83,7 @@ class MergedTarget:
 
     context: DispatchContext
     sensitive_outputs: frozenset[str]
+    identity: StackIdentity
     rank: int | None = None
     obstacles: Sequence[str] = ()
     question_if_no_state: str = ""
@@ -129,6 +132,10 @@ class MergedRepository:
         """Return the policies of a commit. Raises ForetellError."""
         return load_revision(await self._check_out(commit)).inventory.policies
 
+    async def read_approvers(self, commit: str) -> Sequence[ApproverRule]:
+        """Return the approver rules of a commit. Raises ForetellError."""
+        return load_revision(await self._check_out(commit)).approvers
+
     async def compare(self, base: str, head: str) -> ComparedStacks:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError."""
         contexts, inventory = await self._list_contexts(base, head)
@@ -141,13 +148,15 @@ class MergedRepository:
             upstreams = [graph.nodes[link.upstream] for link in graph.list_all_links(key)]
             sensitive = {output for node in upstreams for output in node.interface.sensitive}
             stack = stacks.stacks[key]
-            rank = rank_environment(inventory, str(stack.context.side.environment["name"]))
+            environment = str(stack.context.side.environment["name"])
+            interface = stack.interface
             targets[name] = MergedTarget(
                 stack.context,
                 frozenset(sensitive),
-                rank,
-                stack.obstacles,
-                stack.question_if_no_state,
+                identity=StackIdentity(environment, interface.address, interface.backend_settings),
+                rank=rank_environment(inventory, environment),
+                obstacles=stack.obstacles,
+                question_if_no_state=stack.question_if_no_state,
             )
             for node in upstreams:
                 readers[names[node.name]].append(name)

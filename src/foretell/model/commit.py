@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 
+from foretell.model.approvers import ApproverRule
 from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
@@ -127,6 +128,8 @@ class CommitReport:
     """In a CI job that is blocked: a digest of the changed files' contents. A squash keeps it."""
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
     """The approvals of its results, including those that blocked targets withhold. Never shown."""
+    approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
+    """In a CI job: who must approve which environment, by the base and by the head."""
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":

@@ -391,6 +391,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
     stacks.git("update-ref", "refs/remotes/origin/main", base)
     shop.append(DNS, TWO_STEPS.replace("FIFO", str(fifo)))
     fake = FakeGitlab(stacks.commit())
+    fake.head_parent = base
     fake.access_levels = {"kim": 30, "kimberly": 40, "lee": 20, "foretell": 30}
     with serve(serve_app(fake.app, "127.0.0.1", 0)) as address:
         branches: Any = SimpleNamespace(head=fake.head, merge_base=base)
@@ -632,3 +633,45 @@ def test_an_overridden_rule_lets_only_that_plan_be_applied(shop: Shop, github: G
     assert "rules block this plan" in shop.run("apply", 1)
     flag.unlink()
     assert "1 applied" in shop.run("apply")
+
+
+PROTECTED = """\
+discovery: {stacks: {folders: {live/dev/dns: [prod]}}}
+approvers: {prod: {teams: [acme/sre]}}
+"""
+
+
+def test_moving_a_stack_does_not_escape_its_approvers(shop: Shop, github: GithubShop) -> None:
+    use_only_dns(shop, PROTECTED, "")
+    github.push()
+    shop.append(DNS, OLD_FIREWALL)
+    shop.stacks.git("mv", "live/dev/dns", "live/toy")
+    shop.stacks.write("inventory.yaml", "discovery: {stacks: {folders: {live/toy: [dev]}}}")
+    assert "warning: approvers of prod weakened" in shop.run("plan --base HEAD")
+    github.open(1)
+    assert "approvers of prod weakened" in github.read(1)[0]
+    assert "it loses dns, and a stack is added to dev" in github.read(1)[0]
+    github.merge(1)
+
+    github.fake.teams["acme/sre"] = ["lee"]
+    assert '"Members: read"' in shop.run("apply", 2)
+    assert "never has" in github.read(1)[1]
+
+    bot = github.fake.tokens[GITHUB_TOKEN]
+    github.fake.add_token(GITHUB_TOKEN, bot.login, {**bot.permissions, "members": "read"})
+    github.react(1)
+    assert "prod needs 1 approval (approvers: team acme/sre)" in shop.run("apply", 2)
+
+    github.fake.teams["acme/sre"].append("kim")
+    assert "1 applied" in shop.run("apply")
+
+
+def test_a_plan_rejects_approvers_without_a_stack(shop: Shop, github: GithubShop) -> None:
+    use_only_dns(shop, PROTECTED, "")
+    github.push()
+    shop.stacks.replace("inventory.yaml", "{prod:", "{prd:")
+    github.open(1, is_planned=False)
+    shop.stacks.git("switch", "-q", "pull-1")
+
+    for command in ("plan --comment", "plan --base main", "inventory validate"):
+        assert "approvers.prd matches no Terraform stack" in shop.run(command, 1)

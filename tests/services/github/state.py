@@ -47,6 +47,8 @@ class GithubState:
         self.apps: dict[int, App] = {}
         self.tokens: dict[str, Actor] = {}
         self.expiries: dict[str, float] = {}
+        self.teams: dict[str, list[str]] = {}
+        """The members of each team, by `ORGANIZATION/SLUG`."""
         self.ids = count(1001)
 
     def add_repository(self, full_name: str, *, fork_of: str = "") -> Repo:

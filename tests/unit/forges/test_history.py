@@ -1,7 +1,9 @@
 """Merged pull requests, and their comments and reviews."""
 
 import httpx
+import pytest
 
+from foretell.errors import Forbidden
 from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.history import GiteaHistory
 from foretell.forges.github.auth import TokenAuth
@@ -87,3 +89,16 @@ async def test_reviews_on_gitea_have_pages_but_no_link() -> None:
         client = Github(http, TokenAuth(http, "token"), FakeRateLimiter(), ManualClock())
         reviews = await GiteaHistory(client, REPO).list_reviews(7, "")
     assert len(reviews) == 31
+
+
+async def test_gitlab_lists_the_direct_members_of_a_group() -> None:
+    def respond(request: httpx.Request) -> httpx.Response:
+        if request.url.raw_path.startswith(b"/groups/acme%2Fsre/members?"):
+            return httpx.Response(200, json=[{"username": "kim"}])
+        return httpx.Response(404, json={"message": "404 Group Not Found"})
+
+    async with HttpClient(API, HttpOptions(transport=httpx.MockTransport(respond))) as http:
+        history = GitlabHistory(Gitlab(http), "projects/1")
+        assert await history.list_team_members("acme/sre") == ["kim"]
+        with pytest.raises(Forbidden, match="Guest role"):
+            await history.list_team_members("acme/hidden")

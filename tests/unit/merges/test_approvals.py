@@ -11,6 +11,7 @@ from msgspec import structs
 from foretell.merges.approvals import (
     Approvals,
     Discussion,
+    Requirements,
     read_approvals,
     select_unfinished,
 )
@@ -34,6 +35,7 @@ from foretell.merges.schedule import (
     choose_apply_exit_code,
     find_obstacles,
 )
+from foretell.model.approvers import ApproverRule
 from foretell.model.commit import CommitReport
 from foretell.model.pull_request import (
     CommentReaction,
@@ -383,3 +385,31 @@ def test_an_override_counts_only_after_a_merge_into_its_branch(branch: str) -> N
     )
     approvals = decide([comment(SIGNER.attach(record, "the plan"))])
     assert bool(approvals.overridden) == bool(approvals.reviewed) == (branch == "main")
+
+
+@pytest.mark.parametrize(
+    ("plan", "receipts", "is_removed", "is_enough"),
+    [
+        (PLAN, 0, False, True),
+        (OTHER_PLAN, 0, False, False),
+        (PLAN, 1, False, False),
+        (PLAN, 0, True, False),
+    ],
+    ids=["same plan", "another plan", "used review", "destroy"],
+)
+def test_a_review_and_a_reaction_add_up_only_for_the_same_plan(
+    plan: PlanDigests, receipts: int, is_removed: bool, is_enough: bool
+) -> None:
+    waiting = WaitingPlan("db", receipts, "", ShownPlan(plan, "+ a\n"))
+    posted = comment(format_plan_comment([waiting], SIGNER, "", 65_536), minute=5)
+    requirements = Requirements({"db": [ApproverRule("prod", ("kim", "lee"), count=2)]})
+
+    approvals = decide([comment(SIGNED), posted], [review("kim")], [react("lee")])
+
+    approved = replace(approvals, requirements=requirements).select("db", is_removed=is_removed)
+    assert bool(approved) == is_enough
+
+
+def test_an_outdated_review_does_not_count_beside_a_valid_one() -> None:
+    reviews = [review("kim"), review("lee", commit="earlier")]
+    assert decide([comment(SIGNED)], reviews).reviewers == ["kim"]

@@ -14,15 +14,17 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from foretell.errors import Forbidden
+from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger
 from foretell.merges.finder import MergeFinder
+from foretell.merges.protection import StackIdentity
 from foretell.merges.records import PlanRecord, RecordSigner
 from foretell.merges.resume import ApplyJob, identify_job
 from foretell.merges.run import ApplyRun
 from foretell.merges.schedule import ShownPlan, StackProgress, StackState, order_by_rank
 from foretell.merges.stacks import ComparedStacks, describe_result
+from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request import (
     CommentReaction,
     MergedPullRequest,
@@ -90,6 +92,10 @@ class Target:
     is_removed: bool = False
 
     @property
+    def identity(self) -> StackIdentity:
+        return StackIdentity(self.name, f"s3:states/{self.name}")
+
+    @property
     def rank(self) -> int | None:
         return rank_stage(self.name)
 
@@ -105,6 +111,8 @@ class Project:
     threads: dict[int, Thread] = field(default_factory=dict)
     receipts: set[tuple[str, str]] = field(default_factory=set)
     pull_commits: list[PullRequestCommit] = field(default_factory=list)
+    approvers: dict[int, ApproverRule] = field(default_factory=dict)
+    """By the position of the commit that has the rule."""
     comparisons: int = 0
     job_url: str = ""
     trigger: JobTrigger = field(default_factory=JobTrigger)
@@ -150,6 +158,15 @@ class Project:
         targets: Any = {name: Target(name) for names in self.changes for name in names}
         graph = dict.fromkeys(targets, ())
         return ComparedStacks(targets, graph, graph, frozenset[str]().union(*changes), {})
+
+    async def read_approvers(self, commit: str) -> list[ApproverRule]:
+        rule = self.approvers.get(self.commits.index(commit))
+        return [rule] if rule else []
+
+    async def list_team_members(self, team: str) -> list[str]:
+        if team != "acme/sre":
+            raise Forbidden("the token needs read:org")
+        return ["Kim", "Lee", "author"]
 
     def get_comments(self, number: int) -> Thread:
         return self.threads[number]
@@ -462,3 +479,50 @@ async def test_people_cannot_approve_their_own_commits(project: Project) -> None
 
     thread.confirm("lee")
     assert await project.apply() == {1: ["Applied"]}
+
+
+TWO_OF_SRE = ApproverRule("prod", users=("kim",), teams=("acme/sre",), count=2)
+
+
+@pytest.mark.parametrize(
+    "approvers",
+    [{0: TWO_OF_SRE}, {1: TWO_OF_SRE}, {0: TWO_OF_SRE, 1: ApproverRule("prod", ("kim", "eve"))}],
+    ids=["removed", "added", "weakened"],
+)
+async def test_the_stricter_approvers_govern_reviews_and_reactions(
+    project: Project, approvers: dict[int, ApproverRule]
+) -> None:
+    project.approvers = approvers
+    thread = await project.merge("dev", "prod")
+    assert await project.apply() == {1: ["Applied", "Needs approval"]}
+    assert "so far has 1, from kim" in thread.find("reacts").body
+
+    for person in ("kim", "eve", "author"):  # the reviewer again, an unlisted writer, the author
+        thread.confirm(person)
+    assert await project.apply() == {1: ["Applied", "Needs approval"]}
+    assert len(thread.comments) == 3, "the plan isn't posted again"
+
+    thread.confirm("Lee")
+    assert await project.apply() == {1: ["Applied", "Applied"]}
+
+
+async def test_a_rebase_does_not_hide_the_approvers_before_the_merge(project: Project) -> None:
+    project.approvers = {0: TWO_OF_SRE}
+    project.changes.append(())  # the pull request's first commit removes the rule
+    await project.merge("prod")
+    project.pull_commits = [PullRequestCommit(sha, (), None, None, NOW) for sha in ("a", "b")]
+    assert await project.apply() == {2: ["Needs approval"]}
+
+
+async def test_a_team_that_cannot_be_read_approves_nothing(project: Project) -> None:
+    project.approvers = {1: ApproverRule("prod", teams=("acme/hidden",))}
+    thread = await project.merge("prod")
+    assert await project.apply() == {1: ["Needs approval"]}
+    assert "read:org" in thread.find("Foretell Apply").body
+
+
+async def test_a_misspelled_environment_stops_the_apply(project: Project) -> None:
+    project.approvers = {1: replace(TWO_OF_SRE, environment="prd")}
+    await project.merge("prod")
+    with pytest.raises(InvalidRequest, match="matches no Terraform stack: did you mean 'prod'"):
+        await project.apply()

@@ -11,8 +11,9 @@ import typer
 from foretell.cli.client import open_client
 from foretell.cli.inventory import discover, import_argocd, schema
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
-from foretell.cli.repository import discover_work_tree
+from foretell.cli.repository import add_discovered_items, discover_work_tree
 from foretell.errors import InvalidRequest, NotFound, Problem
+from foretell.gate.approvers import check_approvers
 from foretell.inventory.load import (
     DeploymentTargets,
     LoadedInventory,
@@ -48,6 +49,8 @@ def validate(files: Files = DEFAULT_FILES) -> None:
     """
     loaded = _load_and_check(files, allows_discovery=True)
     _check_lists(loaded.discovery, files[0])
+    if loaded.approvers:
+        check_approvers(loaded.approvers, add_discovered_items(loaded, files[0]))
     inventory = loaded.inventory
     counts = (
         pluralize(len(inventory.deployments), "deployment"),

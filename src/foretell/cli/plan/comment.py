@@ -148,7 +148,7 @@ async def plan_job(
             problems = "; ".join(map(str, error.problems))
             message = f"the rules of this pull request are invalid: {problems}"
             return _make_failed_report(job, message)
-    return replace(report, base=base.revision, files_url=job.files_url)
+    return replace(report, base=base.revision, files_url=job.files_url, approvers=change.approvers)
 
 
 async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> None:

@@ -1,8 +1,8 @@
 """Read merged pull requests where Gitea's API differs from GitHub's."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
-from foretell.errors import Forbidden, InvalidRequest
+from foretell.errors import Forbidden, InvalidRequest, NotFound
 from foretell.forges.github.history import GithubHistory, read_login
 
 
@@ -30,6 +30,24 @@ class GiteaHistory(GithubHistory):
             return await super().is_admin(login)
         except Forbidden:
             return True if login.lower() == self.repository.owner.lower() else None
+
+    async def list_team_members(self, team: str) -> Collection[str]:
+        try:
+            path = f"/teams/{await self._find_team_id(team)}/members"
+            return [member["login"] async for member in self.github.paginate(self.repository, path)]
+        except (Forbidden, NotFound) as error:
+            raise Forbidden(
+                "check the name, and use a token with the scope read:organization, from an owner "
+                "of the organization. A job's own token can't read teams"
+            ) from error
+
+    async def _find_team_id(self, team: str) -> int:
+        organization, name = self._split_team(team)
+        teams = self.github.paginate(self.repository, f"/orgs/{organization}/teams")
+        ids = {entry["name"].lower(): entry["id"] async for entry in teams}
+        if name not in ids:
+            raise NotFound(f"{organization} has no team {name}")
+        return int(ids[name])
 
     def _make_query(self, branch: str) -> Mapping[str, str]:
         return {"base_branch": branch, "sort": "recentupdate", "limit": "50"}

@@ -91,7 +91,10 @@ class Github:
     async def get(
         self, repository: GithubRepository, path: str, params: Mapping[str, str] | None = None
     ) -> Any:
-        """Return the JSON at a path below the repository, such as `pulls/7`."""
+        """Return the JSON at a path below the repository, such as `pulls/7`.
+
+        A path that starts with `/` is relative to the API's root instead.
+        """
         return (await self._request("GET", repository, path, params=params)).json()
 
     async def post(self, repository: GithubRepository, path: str, body: Mapping[str, Any]) -> Any:
@@ -154,6 +157,8 @@ class Github:
     ) -> Response:
         """Return a successful response, or raise. If the token is rejected, renew it once."""
         full_path = f"{repository.path}/{path}".removesuffix("/")
+        if path.startswith("/"):
+            full_path = path.removeprefix("/")
 
         async def send() -> Response:
             headers = make_headers(await self._auth.get_token(repository))

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Final
 from urllib.parse import quote
 
-from foretell.errors import NotFound
+from foretell.errors import Forbidden, NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import is_written_by, was_edited
@@ -123,6 +123,19 @@ class GithubHistory:
     async def is_admin(self, login: str) -> bool | None:
         return await _read_permission(self.github, self.repository, login) in _ADMIN_PERMISSIONS
 
+    async def list_team_members(self, team: str) -> Collection[str]:
+        organization, slug = self._split_team(team)
+        members = self.github.paginate(
+            self.repository, f"/orgs/{organization}/teams/{slug}/members"
+        )
+        try:
+            return [member["login"] async for member in members]
+        except (Forbidden, NotFound) as error:  # GitHub hides a team with 404
+            raise Forbidden(
+                'check the name, and use a token with the organization permission "Members: read" '
+                "or the scope read:org, which a workflow's own token never has"
+            ) from error
+
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Add a commit status. Unlike a check run, it can't be updated."""
         status = {"context": receipt, "state": "success"}
@@ -135,6 +148,11 @@ class GithubHistory:
             self.repository, f"statuses/{commit}", {"sort": "leastindex"}
         )
         return {status["context"] async for status in statuses}
+
+    def _split_team(self, team: str) -> tuple[str, str]:
+        """Return the organization, by default the repository's, and the team's own name."""
+        organization, _, name = team.rpartition("/")
+        return organization or self.repository.owner, name
 
     def _make_query(self, branch: str) -> Mapping[str, str]:
         return {"base": branch, "sort": "updated", "direction": "desc"}

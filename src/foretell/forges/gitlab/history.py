@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any, Final
 from urllib.parse import quote
 
+from foretell.errors import Forbidden, NotFound
 from foretell.forges.gitlab.client import Gitlab, Notes
 from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
 from foretell.model.pull_request import (
@@ -141,6 +142,17 @@ class GitlabHistory:
 
     async def is_admin(self, login: str) -> bool | None:
         return await self._read_access_level(login) >= _MAINTAINER
+
+    async def list_team_members(self, team: str) -> Collection[str]:
+        """Return the direct members. Inherited ones would include everyone in the parent group."""
+        members = self.gitlab.paginate(f"groups/{quote(team, safe='')}/members")
+        try:
+            return [member["username"] async for member in members]
+        except (Forbidden, NotFound) as error:
+            raise Forbidden(
+                "check the path, and use a token with the scope api and at least the Guest role "
+                "in that group, such as a group access token"
+            ) from error
 
     async def add_receipt(self, commit: str, receipt: str) -> None:
         """Comment on the commit. Maintainers can delete that, but GitLab has no better place.

@@ -26,6 +26,7 @@ from foretell.inventory.load.schema import (
     VariableModel,
 )
 from foretell.inventory.validation import format_path
+from foretell.model.approvers import ApproverRule
 from foretell.model.finding import Severity
 from foretell.model.inventory import (
     COMPARE_ALL,
@@ -138,6 +139,7 @@ class ParsedInventory:
         self.resources: list[Located[ResourceModel]] = []
         self.ignore: list[Located[IgnoreModel]] = []
         self.discovery: list[Located[DiscoveryModel]] = []
+        self.approvers: list[Located[ApproverRule]] = []
         self.lists_deployments = False
 
     def add(self, source: SourceFile, model: InventoryModel) -> None:
@@ -148,6 +150,10 @@ class ParsedInventory:
         self.policies += _attach_locations(source, "policies", model.policies)
         self.resources += _attach_locations(source, "resources", model.resources)
         self.ignore += _attach_locations(source, "ignore", model.ignore)
+        for environment, approvers in model.approvers.items():
+            self.approvers.append(
+                (source, ("approvers", environment), approvers.to_rule(environment))
+            )
         self.compare = self.merge_compare_settings(model)
         self.lists_deployments |= "deployments" in model.model_fields_set
         if "discovery" in model.model_fields_set:

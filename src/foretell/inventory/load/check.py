@@ -144,6 +144,7 @@ def _find_duplicate_names(parsed: ParsedInventory) -> Iterator[Problem]:
     yield from _find_duplicates("environment", parsed.environments, "name")
     yield from _find_duplicates("resource", parsed.resources, "identifier")
     yield from _find_duplicates("policy", parsed.policies, "name")
+    yield from _find_duplicates("an entry for", parsed.approvers, "environment")
     yield from _find_duplicates("deployment", parsed.deployments, "slug")
     for source, item_path, deployment in parsed.deployments:
         if not get_slug(deployment):

@@ -30,6 +30,7 @@ from foretell.inventory.load.check import (
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
 from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
+from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
 
@@ -68,6 +69,7 @@ class LoadedInventory:
     compare: CompareSettings = COMPARE_ALL
     environment_order: tuple[str, ...] = ()
     """The names of the listed environments, as they're written. `inventory` has them sorted."""
+    approvers: tuple[ApproverRule, ...] = ()
 
     @property
     def discovery(self) -> DiscoveryModel:
@@ -178,6 +180,7 @@ def _parse_files(
         has_discovery_key=bool(parsed.discovery),
         compare=parsed.compare,
         environment_order=tuple(model.name for *_, model in parsed.environments),
+        approvers=tuple(sorted(rule for *_, rule in parsed.approvers)),
     )
     return loaded, parsed
 

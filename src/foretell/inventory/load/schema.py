@@ -6,7 +6,7 @@ The API takes the same models for single items.
 import re
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import (
     AfterValidator,
@@ -15,16 +15,20 @@ from pydantic import (
     Field,
     field_serializer,
     field_validator,
+    model_validator,
 )
 from pydantic_core import PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, format_duration, suggest
+from foretell.model.approvers import ApproverRule
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
 from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
+_USER = re.compile(r"@?\w[\w.-]*+")
+_TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
 
 
@@ -440,6 +444,41 @@ class DiscoveryModel(StrictModel):
     """Settings for discovered deployments, by glob for their slug, or as in `agent:terraform`."""
 
 
+def _check_user(value: str) -> str:
+    if not _USER.fullmatch(value):
+        raise ValueError("expected a user name such as kim. List a team under `teams`")
+    return value.removeprefix("@").lower()
+
+
+def _check_team(value: str) -> str:
+    if not _TEAM.fullmatch(value):
+        raise ValueError("expected a team with its organization, such as acme/sre")
+    return value.removeprefix("@").lower()
+
+
+class ApproversModel(StrictModel):
+    """The people who can approve the Terraform plans of an environment."""
+
+    users: list[Annotated[str, AfterValidator(_check_user)]] = []
+    """User names on the forge."""
+    teams: list[Annotated[str, AfterValidator(_check_team)]] = []
+    """Teams, as in `acme/sre`. On GitLab, the full paths of groups."""
+    count: int = Field(default=1, ge=1, le=20)
+    """How many different people among them must approve."""
+
+    @model_validator(mode="after")
+    def _require_enough_approvers(self) -> Self:
+        if not self.teams and len(set(self.users)) < self.count:
+            raise ValueError(f"count is {self.count}, so list at least that many users, or a team")
+        return self
+
+    def to_rule(self, environment: str) -> ApproverRule:
+        """Return the rule for an environment, without duplicate names."""
+        users = tuple(sorted(set(self.users)))
+        teams = tuple(sorted(set(self.teams)))
+        return ApproverRule(environment, users, teams, self.count)
+
+
 class InventoryModel(StrictModel):
     """One file. Several files make one inventory."""
 
@@ -463,5 +502,7 @@ class InventoryModel(StrictModel):
     """What is deployed. Without this key, Foretell discovers it."""
     policies: list[PolicyModel] = []
     """Rules that deny dangerous changes."""
+    approvers: dict[Name, ApproversModel] = {}
+    """By environment: who must approve its plans for `foretell apply`. Default: any one writer."""
     discovery: DiscoveryModel | None = None
     """Answers to the questions of discovery."""

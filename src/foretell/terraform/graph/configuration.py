@@ -68,12 +68,15 @@ class StackInterface:
     """The address of a stack's state, the states that it reads, and the names of its outputs.
 
     `outputs` is None if they're unknown. `sensitive` has those that may be sensitive.
+    `backend_settings` changes with the backend's type, config or workspace, even if the address is
+    unknown.
     """
 
     address: str = field(default=UNKNOWN, repr=False)
     reads: tuple[StateRead, ...] = ()
     outputs: frozenset[str] | None = None
     sensitive: frozenset[str] = frozenset()
+    backend_settings: str = field(default="", repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +153,13 @@ def _read_root_module(reader: "_StackReader", inputs: StackInputs) -> StackInter
     sensitive = (
         name for name in outputs if scope.evaluate(outputs[name].attributes.get("sensitive"))
     )
-    return StackInterface(address, reads, frozenset(outputs), frozenset(sensitive))
+    return StackInterface(
+        address,
+        reads,
+        frozenset(outputs),
+        frozenset(sensitive),
+        backend_settings=repr((backend, config, inputs.workspace)),
+    )
 
 
 def read_values(name: str, text: str) -> dict[str, Any] | None:

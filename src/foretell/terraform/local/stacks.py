@@ -323,7 +323,9 @@ def _read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
     backend, config = (unit.remote_state.get(key, UNKNOWN) for key in ("backend", "config"))
     config = {**config, **inputs.backend_config} if isinstance(config, dict) else UNKNOWN
     return StackInterface(
-        make_address(backend, config, inputs.workspace, unit.folder), tuple(reads)
+        make_address(backend, config, inputs.workspace, unit.folder),
+        tuple(reads),
+        backend_settings=repr((backend, config, inputs.workspace)),
     )
 
 

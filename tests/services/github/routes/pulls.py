@@ -88,6 +88,13 @@ def _list_commits(github: GithubState, request: Request) -> Response:
     return paginate(request, [head], dict)
 
 
+def _list_team_members(github: GithubState, request: Request) -> Response:
+    team = f"{request.path_params['org']}/{request.path_params['team_slug']}"
+    if team not in github.teams:
+        raise ApiError(404, "Not Found")
+    return paginate(request, github.teams[team], shapes.user)
+
+
 def _get_branch(github: GithubState, request: Request) -> Response:
     name = request.path_params["branch"]
     return Response(200, {"name": name, "commit": {"sha": request.repo(github).branches[name]}})
@@ -100,6 +107,9 @@ def _get_repository(github: GithubState, request: Request) -> Response:
 _PULLS = "/repos/{owner}/{repo}/pulls"
 ROUTES = (
     Route("GET", "/repos/{owner}/{repo}", _METADATA, _get_repository),
+    Route(
+        "GET", "/orgs/{org}/teams/{team_slug}/members", (("members", "read"),), _list_team_members
+    ),
     Route("GET", _PULLS, _READ, _list),
     Route("GET", _PULLS + "/{pull_number}", _READ, _get),
     Route("GET", _PULLS + "/{pull_number}/files", _READ, _list_files),

@@ -1,0 +1,80 @@
+"""Find the approver rules that protect a stack (ADR 56).
+
+A rule names an environment, but protects the states of that environment's stacks:
+
+    before the merge   live/prod/db   in prod   s3:states/prod/db
+    at the tip         live/dev/db2   in dev    s3:states/prod/db   still needs prod's approvers
+
+Each commit has its own `Protection`, and an apply must satisfy the rules of all that count.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from foretell.model.approvers import ApproverRule
+from foretell.model.pull_request import MergedPullRequest, PullRequestCommit
+from foretell.system.git.changes import read_parents
+from foretell.terraform.graph.expressions import is_known, may_be_equal
+
+
+@dataclass(frozen=True, slots=True)
+class StackIdentity:
+    """A stack's environment, and where it keeps its state.
+
+    Attributes:
+        address: The location of the state, such as `s3:bucket/key`. It may have unknown parts.
+        backend_settings: A text that changes with the backend's type, config or workspace.
+    """
+
+    environment: str
+    address: str = field(repr=False)
+    backend_settings: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """The approver rules of one commit, and its stacks by name."""
+
+    rules: Sequence[ApproverRule] = ()
+    stacks: Mapping[str, StackIdentity] = field(default_factory=dict)
+
+    def select_rules(self, name: str, stack: StackIdentity) -> list[ApproverRule]:
+        """Return the rules for the stack's environment, and for each one that has its state."""
+        # An unknown address could be any state. That matters only if the stack is new or has moved:
+        # otherwise, every stack with a `pg` backend would always need production's approvers.
+        has_moved = self.stacks.get(name) != stack
+
+        environments = {stack.environment}
+        for other in self.stacks.values():
+            is_certain = is_known(stack.address) and is_known(other.address)
+            if may_be_equal(stack.address, other.address) and (is_certain or has_moved):
+                environments.add(other.environment)
+        return [rule for rule in self.rules if rule.environment in environments]
+
+
+async def list_commits_before_merge(
+    pull: MergedPullRequest,
+    commits: Sequence[PullRequestCommit],
+    all_pulls: Sequence[MergedPullRequest],
+    clone: Path,
+) -> list[str]:
+    """Return the commits that may have been the branch's tip just before a pull request's merge.
+
+    The parent of the merged commit isn't enough. After a rebase, it's the pull request's own
+    previous commit, which may have weakened the rules.
+    """
+    own_shas = {commit.sha for commit in commits}
+    if pull.commit in own_shas:  # a fast-forward
+        return sorted({parent for commit in commits for parent in commit.parents} - own_shas)
+
+    # A rebase looks like a squash, so go back by as many commits as it could have added.
+    earlier_merges = {other.commit for other in all_pulls}
+    candidates = []
+    sha = pull.commit
+    while parents := await read_parents(clone, sha):
+        sha = parents[0]
+        candidates.append(sha)
+        if len(parents) > 1 or sha in earlier_merges or len(candidates) >= len(commits):
+            break
+    return candidates

@@ -1,0 +1,71 @@
+"""Read from the repository and the forge who must approve the stacks of a merged pull request."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from foretell.errors import Forbidden, InvalidRequest
+from foretell.forges.history import MergeHistory
+from foretell.forges.pipeline import retry_request
+from foretell.gate.approvers import check_environments
+from foretell.merges.approvals import Requirements
+from foretell.merges.protection import Protection
+from foretell.merges.stacks import MergedRepository, MergedTarget
+from foretell.model.approvers import ApproverRule, TeamMembers
+
+
+@dataclass(frozen=True, slots=True)
+class RequirementsReader:
+    """Combines the approver rules at the branch's `tip` with those from before a merge."""
+
+    history: MergeHistory
+    repository: MergedRepository
+    tip: str
+    log: Callable[[str], None]
+    _protections: dict[str, Protection] = field(default_factory=dict)
+
+    async def read(
+        self, targets: Mapping[str, MergedTarget], before_merge: Sequence[str]
+    ) -> Requirements:
+        """Return the requirements for the targets, given the commits from before their merge.
+
+        Raises:
+            InvalidRequest: A rule at the tip matches no stack.
+        """
+        at_tip = await self._read_protection(self.tip)
+        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
+
+        protections = [at_tip]
+        for commit in before_merge:
+            try:
+                protections.append(await self._read_protection(commit))
+            except InvalidRequest as error:  # the pull request may be the inventory's repair
+                self.log(f"warning: cannot read the approvers before the merge: {error.message}")
+
+        rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
+        for name, target in targets.items():
+            for protection in protections:
+                rules[name].update(protection.select_rules(name, target.identity))
+
+        all_rules = set[ApproverRule]().union(*rules.values())
+        return Requirements(rules, await self._read_teams(all_rules))
+
+    async def _read_protection(self, commit: str) -> Protection:
+        if commit not in self._protections:
+            rules = await self.repository.read_approvers(commit)
+            targets = (await self.repository.compare(commit, commit)).targets if rules else {}
+            stacks = {name: target.identity for name, target in targets.items()}
+            self._protections[commit] = Protection(rules, stacks)
+        return self._protections[commit]
+
+    async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
+        members = {}
+        errors = {}
+        for team in sorted({team for rule in rules for team in rule.teams}):
+            try:
+                users = await retry_request(partial(self.history.list_team_members, team))
+            except Forbidden as error:
+                errors[team] = error.message
+            else:
+                members[team] = {user.lower() for user in users}
+        return TeamMembers(members, errors)

@@ -1,0 +1,78 @@
+"""The inventory's setting `approvers`: who must approve an apply in an environment (ADR 56).
+
+Forges ignore case in the names of users and teams, so all names here are in lower case.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from foretell.text.wording import pluralize
+
+
+@dataclass(frozen=True, slots=True)
+class TeamMembers:
+    """The teams that rules name, as the forge reports them.
+
+    Attributes:
+        members: The users in each team.
+        errors: For each team that couldn't be read, the permission that the token needs.
+    """
+
+    members: Mapping[str, Collection[str]] = field(default_factory=dict)
+    errors: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class ApproverRule:
+    """An environment needs `count` different people among `users` and the members of `teams`."""
+
+    environment: str
+    users: tuple[str, ...] = ()
+    teams: tuple[str, ...] = ()
+    count: int = 1
+
+    def describe(self) -> str:
+        """Return a phrase such as `prod needs 2 approvals (approvers: kim, team acme/sre)`."""
+        approvals = pluralize(self.count, "approval")
+        return f"{self.environment} needs {approvals} (approvers: {', '.join(self.approvers)})"
+
+    @property
+    def approvers(self) -> list[str]:
+        """The users and teams, as messages name them."""
+        return [*self.users, *(f"team {team}" for team in self.teams)]
+
+    def explain_shortfall(self, people: Iterable[str], teams: TeamMembers) -> str | None:
+        """Return why the approvals of `people` aren't enough, or None if they are."""
+        eligible = set(self.users)
+        for team in self.teams:
+            eligible.update(teams.members.get(team, ()))
+
+        counted = eligible.intersection(person.lower() for person in people)
+        if len(counted) >= self.count:
+            return None
+
+        message = self.describe()
+        if counted:
+            message += f", and so far has {len(counted)}, from {', '.join(sorted(counted))}"
+        for team in self.teams:
+            if team in teams.errors:
+                message += f". The members of {team} can't be confirmed: {teams.errors[team]}"
+        return message
+
+
+def describe_weakenings(
+    old_rules: Iterable[ApproverRule], new_rules: Iterable[ApproverRule]
+) -> Iterator[str]:
+    """Yield a line for each way in which the new rules accept more than the old ones."""
+    new_by_environment = {rule.environment: rule for rule in new_rules}
+    for old in old_rules:
+        new = new_by_environment.get(old.environment)
+        prefix = f"approvers of {old.environment} weakened"
+        if new is None:
+            yield f"{prefix}: the entry is removed, so any one writer can approve"
+            continue
+
+        if new.count < old.count:
+            yield f"{prefix}: count {old.count} → {new.count}"
+        if added := [name for name in new.approvers if name not in old.approvers]:
+            yield f"{prefix}: adds {', '.join(added)}"

@@ -1,0 +1,141 @@
+"""A two-person approval, a failed apply and a rollback, with real Gitea and OpenTofu."""
+
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from foretell.errors import Forbidden
+from foretell.forges.gitea.ci import open_repository
+from foretell.system.settings import Settings
+from tests.e2e.program import FORETELL
+from tests.real.gitea_server import OWNER, REVIEWER, VISITOR, Gitea, GiteaJob, GiteaRepository
+
+WORKFLOW = """\
+on: {pull_request: {}, push: {branches: [main]}, issue_comment: {types: [created]}}
+jobs: {foretell: {runs-on: ubuntu-latest, steps: [{run: foretell}]}}
+"""
+INVENTORY = f"""\
+discovery: {{stacks: {{folders: {{db: [prod]}}}}}}
+approvers: {{prod: {{users: [{REVIEWER}, {VISITOR}], count: 2}}}}
+"""
+BACKEND = 'terraform {\n  backend "local" { path = "STATE" }\n}\n'
+OLD = """\
+resource "terraform_data" "old" {}
+resource "terraform_data" "a" { input = 1 }
+"""
+NEW = """\
+resource "terraform_data" "a" { input = 2 }
+resource "terraform_data" "b" {
+  lifecycle {
+    precondition {
+      condition     = terraform_data.a.output == 0
+      error_message = "The cloud is down."
+    }
+  }
+}
+"""
+
+
+@dataclass(frozen=True)
+class Pipeline:
+    repository: GiteaRepository
+    variables: dict[str, str]
+
+    def run_next_job(self, command: str, code: int) -> GiteaJob:
+        job = self.repository.take_job()
+        job.check_out("0")
+        self.run(job, command, code)
+        return job
+
+    def run(self, job: GiteaJob, command: str, code: int) -> None:
+        process = subprocess.run(
+            [FORETELL, *command.split()],
+            cwd=job.checkout,
+            env=job.variables | self.variables | {"GITHUB_TOKEN": job.context["token"]},
+            capture_output=True,
+            text=True,
+        )
+        assert process.returncode == code, process.stdout + process.stderr
+
+
+def create_state(tofu: Path, directory: Path) -> Path:
+    directory.mkdir()
+    (directory / "main.tf").write_text(OLD)
+    subprocess.run([tofu, "apply", "-auto-approve"], cwd=directory, check=True, capture_output=True)
+    return directory / "terraform.tfstate"
+
+
+def test_a_rollback_survives_every_later_job(
+    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path
+) -> None:
+    state = create_state(real_program("tofu"), tmp_path / "state")
+    backup = state.read_text()
+    files = {
+        ".gitea/workflows/plan.yml": WORKFLOW,
+        "inventory.yaml": INVENTORY,
+        "db/backend.tf": BACKEND.replace("STATE", str(state)),
+        "db/main.tf": OLD,
+    }
+    repository = gitea.create_repository(tmp_path, files)
+    repository.add_writer(REVIEWER)
+    repository.add_writer(VISITOR)
+    repository.take_job()  # of the first commit
+    variables = {"FORETELL_PLAN_KEY": "k" * 32, "FORETELL_TERRAFORM": str(real_program("tofu"))}
+    pipeline = Pipeline(repository, variables)
+
+    # One review isn't enough.
+    pull = repository.open_pull_request({"db/main.tf": NEW})
+    pipeline.run_next_job("plan --comment", 0)
+    assert pull.find_comment("prod needs 2 approvals")
+    pull.approve(REVIEWER)
+    assert pull.merge() == ""
+    pipeline.run_next_job("apply", 2)
+    assert state.read_text() == backup
+
+    # With the second approval, the apply deletes `old`, updates `a`, and fails on `b`.
+    pull.react(VISITOR, "reacts to this comment", "rocket")
+    pull.add_comment(OWNER, "foretell apply")
+    pipeline.run_next_job("apply", 1)
+    assert '"old"' not in state.read_text()
+
+    # After a manual rollback, an unrelated merge leaves the stack alone.
+    state.write_text(backup)
+    unrelated = repository.open_pull_request({"README.md": "Shop"}, "readme")
+    repository.take_job()
+    assert unrelated.merge() == ""
+    unrelated_job = pipeline.run_next_job("apply", 0)
+    assert "The cloud is down." in pull.find_comment("Failed earlier")["body"]
+
+    # Even a request to resume doesn't delete `old` again.
+    pull.add_comment(OWNER, "foretell apply")
+    pipeline.run_next_job("apply", 2)
+
+    pull.react(OWNER, "Foretell Apply", "-1")
+    pipeline.run(unrelated_job, "apply", 0)
+    assert pull.find_comment(f"Skipped | by {OWNER}")
+    assert state.read_text() == backup
+
+
+async def test_reading_a_team_needs_the_permission_that_the_error_names(
+    gitea: Gitea, tmp_path: Path
+) -> None:
+    gitea.call("POST", "orgs", REVIEWER, username="operations")
+    team = gitea.call("POST", "orgs/operations/teams", name="SRE", units_map={"repo.code": "write"})
+    gitea.call("PUT", f"teams/{team['id']}/members/{VISITOR}")
+    repository = gitea.create_repository(tmp_path, {}, "operations")
+    repository.open_pull_request({"main.tf": ""})
+    job = repository.take_job()
+    token = gitea.call(
+        "POST", f"users/{REVIEWER}/tokens", REVIEWER, name="teams", scopes=["read:organization"]
+    )
+
+    async def list_members(secret: str) -> list[str]:
+        async with open_repository(Settings(), job.variables | {"GITHUB_TOKEN": secret}) as client:
+            return list(await client.history.list_team_members("operations/sre"))
+
+    with pytest.raises(Forbidden, match="read:organization"):
+        await list_members(job.context["token"])
+    assert await list_members(token["sha1"]) == [VISITOR]
