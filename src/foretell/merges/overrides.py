@@ -28,13 +28,11 @@ from foretell.model.verdict import Verdict
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import TEXT_LIMIT, escape_inline, format_code
 from foretell.report.markdown.findings import format_text
-from foretell.report.markdown.next_steps import NEXT
 from foretell.report.risk import assess_risk
 from foretell.system.reads import Changes
 from foretell.terraform.stack import digest_entry
 from foretell.text.wording import format_count
 
-_RERUN: Final = "run the plan job of the last commit again"
 _TOKEN_HINT: Final = "On Gitea, give the job the `token` of an administrator of the repository"
 
 
@@ -100,7 +98,7 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
 
     step = (
         f"Fix this and push. If it's intended, ask somebody else to react with {Vote.APPROVE} to "
-        f'the comment "{_make_title(signer.scope)}", and then {_RERUN}.'
+        f'the comment "{_make_title(signer.scope)}", and then {_describe_rerun(conversation)}.'
     )
     if comment is None:
         body = signer.attach(offer, _format_offer(blockers, conversation))
@@ -130,6 +128,11 @@ async def delete_offers(ids: Sequence[int], client: PullRequestClient) -> None:
     if ids and await retry_request(client.get_head_sha) == client.job.ref.sha:
         for comment_id in ids:
             await retry_request(partial(client.comments.delete, comment_id))
+
+
+def _describe_rerun(conversation: Conversation) -> str:
+    url = conversation.client.job.url
+    return f"run [the plan job]({url}) again" if url else "run the plan job again"
 
 
 def _make_title(scope: str) -> str:
@@ -241,12 +244,16 @@ def _format_offer(blockers: Sequence[_Blocker], conversation: Conversation) -> s
         whole = " ".join(map(format_text, textwrap.wrap(message, TEXT_LIMIT)))
         lines.append(f"- {rule} on {where}: {whole}")
     scope, head = conversation.signer.scope, conversation.client.job.ref.sha
+    branch = format_code(conversation.target_branch)
+    # An edit would void the offer, so its text has to stay true after the override.
     paragraphs = (
         f"{_make_marker(scope)}\n### {_make_title(scope)}",
-        f"This blocks the change as it is in commit {head}:",
+        f"A {Vote.APPROVE} on this comment overrides the following, to merge commit {head} into "
+        f"{branch}. The plan's comment shows whether the override has taken effect.",
         "\n".join(lines),
-        f"{NEXT}If all of it is intended, somebody with write access, who didn't open this pull "
-        f"request or commit to it, reacts to this comment with {Vote.APPROVE}. Then {_RERUN}. A "
-        "review overrides nothing, and a push that changes a file needs a new reaction.",
+        "React only if all of it is intended. You need write access, and must not have opened this "
+        f"pull request or committed to it. Then {_describe_rerun(conversation)}, or after a push, "
+        "the job of the last commit. A review overrides nothing, and a push that changes a file "
+        "needs a new reaction.",
     )
     return abbreviate_plan_hashes("\n\n".join(paragraphs))

@@ -125,6 +125,8 @@ async def review(shop: Shop, tmp_path: Path) -> AsyncIterator[Review]:
 async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> None:
     assert await review.plan() == "blocked"
     assert "react with 🚀" in review.report
+    for comment in (review.report, review.offers[0].body):
+        assert "[the plan job](https://github.example.com/acme/shop/actions/runs/31)" in comment
     assert "volumeClaimTemplates" in review.offers[0].body
     later = review.github.clock.now() + timedelta(seconds=1)
     review.pull.reviews.append(("kim", "APPROVED", review.pull.sha, later))
@@ -137,6 +139,7 @@ async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> 
     review.merge_into_main({"README.md": ""})
     assert await review.plan() == "review"
     assert "immutable-field, overridden by kim" in review.report
+    assert "blocks" not in review.offers[0].body
     assert review.github.list_checks("acme/shop", review.pull.sha)[-1].conclusion == "neutral"
 
     queued = review.branches.commit({"other.md": ""})
