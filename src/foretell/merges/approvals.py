@@ -33,6 +33,7 @@ from foretell.model.pull_request import (
     Vote,
 )
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.text.wording import join_names
 
 _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account_")
 """Matches the names that GitHub gives to Apps, and GitLab to access tokens and service accounts."""
@@ -191,10 +192,12 @@ class Approvals:
         return {person for approval, person in votes if approval.key == plan.key}
 
     def _list_votes(self, name: str, *, is_removed: bool) -> list[tuple[Approval, str]]:
-        votes = [(plan, person) for plan, person in self.confirmations if plan.stack == name]
+        """Return each approved plan of a stack with its approver, the oldest plan first."""
+        votes = []
         if name in self.reviewed and not is_removed:  # a review isn't enough to destroy a stack
             reviewed = Approval(name, self.reviewed[name], receipts=0)
             votes += [(reviewed, person) for person in self.reviewers]
+        votes += [(plan, person) for plan, person in self.confirmations if plan.stack == name]
         return votes
 
     def is_pending(self, plans: Iterable[Approval]) -> bool:
@@ -207,16 +210,25 @@ class Approvals:
         reviewed = self.reviewed.get(name)
         return bool(reviewed and reviewed.content and reviewed.content == plan.content)
 
-    def explain_refusal(self, name: str, receipts: int, *, is_removed: bool) -> str:
+    def explain_refusal(self, needed: Approval, *, is_removed: bool) -> str:
         """Return why a plan that isn't among the approved ones needs an approval."""
-        approvals = [approval for approval, _ in self._list_votes(name, is_removed=is_removed)]
-        if any(approval.receipts == receipts for approval in approvals):
-            return "its plan differs from the approved one"
+        approvals = [plan for plan, _ in self._list_votes(needed.stack, is_removed=is_removed)]
+        if unused := [approval for approval in approvals if approval.receipts == needed.receipts]:
+            return _describe_difference(unused[-1].plan, needed.plan)
         if approvals:
             return "an earlier run has used its approval"
         if is_removed:
             return "it was removed, so this plan destroys it"
         return self.objection or "the pull request didn't show its whole plan"
+
+
+def _describe_difference(approved: PlanDigests, current: PlanDigests) -> str:
+    message = "its plan differs from the approved one"
+    if addresses := approved.list_differing_addresses(current):
+        return f"{message} in {join_names(addresses)}"
+    if approved.changes == current.changes:
+        return f"{message} only in its files, variables, state, providers or modules"
+    return message
 
 
 def select_people(

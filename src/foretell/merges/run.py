@@ -311,7 +311,8 @@ def _explain_missing_approval(
     other = merge.overtaken_by.get(name)
     if other and not receipts and merge.approvals.differs_only_in_files(name, plan):
         return f"its changes are the reviewed ones, but pull request {other} changed its files"
-    return merge.approvals.explain_refusal(name, receipts, is_removed=merge.is_removed(name))
+    needed = Approval(name, plan, receipts)
+    return merge.approvals.explain_refusal(needed, is_removed=merge.is_removed(name))
 
 
 def _select_targets(by_stack: Mapping[str, T], merge: Merge) -> dict[str, T]:

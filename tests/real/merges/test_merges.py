@@ -279,7 +279,7 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     github.merge(1)
 
     absent.touch()
-    assert "its plan differs from the approved one" in shop.run("apply", 2)
+    assert "differs from the approved one in terraform_data.new[0]" in shop.run("apply", 2)
     absent.rename(broken)
     github.fake.faults.append(Fault("POST", "/statuses/", 403))
     assert "GitHub refused POST" in shop.run("apply", 1)

@@ -166,7 +166,7 @@ def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
 )
 def test_reviews_that_do_not_approve(reviews: list[PullRequestReview], objection: str) -> None:
     approvals = decide([comment(SIGNED)], reviews)
-    assert objection in approvals.explain_refusal("db", 0, is_removed=False)
+    assert objection in approvals.explain_refusal(Approval("db", PLAN, 0), is_removed=False)
     assert not approvals.reviewed
 
 
@@ -413,3 +413,22 @@ def test_a_review_and_a_reaction_add_up_only_for_the_same_plan(
 def test_an_outdated_review_does_not_count_beside_a_valid_one() -> None:
     reviews = [review("kim"), review("lee", commit="earlier")]
     assert decide([comment(SIGNED)], reviews).reviewers == ["kim"]
+
+
+@pytest.mark.parametrize(
+    ("current", "ending"),
+    [
+        ({"same": "1", "edited": "2", "new": "1"}, "one in edited, gone, new"),
+        ({"same": "1", "edited": "1", "gone": "1"}, "providers or modules"),
+    ],
+)
+def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], ending: str) -> None:
+    def make(approval: str, values: dict[str, str]) -> PlanDigests:
+        changes = {name: ChangeFingerprint(name, "create", values[name], {}) for name in values}
+        return digest_plan(approval, Fingerprint(changes, {}, ""))
+
+    reviewed = make("old", dict.fromkeys(("same", "edited", "gone"), "1"))
+    approvals = decide([comment(SIGNER.attach(PlanRecord("head", True, {"db": reviewed}), ""))])
+
+    needed = Approval("db", make("new", current), 0)
+    assert approvals.explain_refusal(needed, is_removed=False).endswith(ending)

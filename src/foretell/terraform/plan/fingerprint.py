@@ -22,9 +22,12 @@ from foretell.terraform.plan.hash import (
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import format_actions, make_natural_sort_key
 from foretell.terraform.plan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
+from foretell.text.wording import shorten
 
 _DIGEST_LENGTH: Final = 16
 """Short digests are enough: they only explain a difference that the plan hash has detected."""
+_MAX_ADDRESSES: Final = 200
+_MAX_ADDRESS_LENGTH: Final = 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,28 +58,53 @@ class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
     """An approval, short enough for a comment to keep hundreds. All digests are keyed.
 
     With `scope` and `changes`, it also covers what remains of the plan after an interrupted apply.
-    `content` is for everything but the stack's files. It's for messages, and approves nothing.
+    `content` is for everything but the stack's files. `addresses` has the masked address of each
+    of the `changes`, unless there are too many. Both are for messages, and approve nothing.
     """
 
     approval: bytes
     scope: bytes = b""
     changes: tuple[bytes, ...] = ()
     content: bytes = b""
+    addresses: tuple[str, ...] = ()
+
+    def list_differing_addresses(self, other: "PlanDigests") -> list[str]:
+        """Return the addresses whose changes differ between two plans, as far as they're known."""
+        if not (self.content and other.content):  # a record had no room for the changes
+            return []
+
+        address_by_change = dict(zip(self.changes, self.addresses, strict=False))
+        address_by_change.update(zip(other.changes, other.addresses, strict=False))
+        differing = set(self.changes) ^ set(other.changes)
+        addresses = {
+            address for change, address in address_by_change.items() if change in differing
+        }
+        return sorted(addresses, key=make_natural_sort_key)
 
 
 def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
     """Return the digests of the plan with this approval."""
 
-    def shorten(value: object, size: int) -> bytes:
+    def short_digest(value: object, size: int) -> bytes:
         return bytes.fromhex(digest("digests1", value)[-2 * size :])
 
     if fingerprint is None:
-        return PlanDigests(shorten(approval, 12))
-    changes = sorted(shorten((key, item.digest), 8) for key, item in fingerprint.changes.items())
-    scope = shorten((fingerprint.scope, fingerprint.resources), 8)
+        return PlanDigests(short_digest(approval, 12))
+
+    address_by_change = {
+        short_digest((key, change.digest), 8): shorten(change.address, _MAX_ADDRESS_LENGTH)
+        for key, change in fingerprint.changes.items()
+    }
+    changes = tuple(sorted(address_by_change))
+    addresses = tuple(address_by_change[change] for change in changes)
     setup = sorted(fingerprint.scope.items() - select_file_scope(fingerprint.scope).items())
-    content = shorten((setup, [change.hex() for change in changes]), 8)
-    return PlanDigests(shorten(approval, 12), scope, tuple(changes), content)
+    return PlanDigests(
+        approval=short_digest(approval, 12),
+        scope=short_digest((fingerprint.scope, fingerprint.resources), 8),
+        changes=changes,
+        content=short_digest((setup, [change.hex() for change in changes]), 8),
+        addresses=addresses if len(addresses) <= _MAX_ADDRESSES else (),
+    )
 
 
 def find_covering_plan(
