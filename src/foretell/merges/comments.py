@@ -7,7 +7,7 @@ from typing import Final
 
 from foretell.merges.approvals import make_code
 from foretell.merges.records import ApplyRecord, Approval, PostedPlans, RecordSigner, measure_record
-from foretell.merges.schedule import ShownPlan, StackProgress, StackState
+from foretell.merges.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
@@ -44,6 +44,12 @@ class WaitingPlan:
     reason: str
     plan: ShownPlan
     is_removed: bool = False
+    repository: str = ""
+
+    @property
+    def label(self) -> str:
+        """The stack's name for people."""
+        return format_stack_name(self.name, self.repository)
 
     @property
     def code(self) -> str:
@@ -68,15 +74,21 @@ def summarize_outcomes(outcomes: Mapping[str, StackProgress]) -> str:
 
 
 def format_progress_comment(
-    outcomes: Mapping[str, StackProgress], record: ApplyRecord, job_url: str, limit: int
+    outcomes: Mapping[str, StackProgress],
+    record: ApplyRecord,
+    job_url: str,
+    limit: int,
+    *,
+    repository: str,
 ) -> str:
     """Return the report on the stacks of a pull request. With `record`, it fits in `limit`."""
     link = f" See the [job's log]({job_url})." if job_url else ""
     summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
     rerun_url = _choose_rerun_url(outcomes, record, job_url)
     hint = format_next_steps(_list_steps(outcomes, rerun_url), limit // 8)
+    labels = {name: format_stack_name(name, repository) for name in outcomes}
     errors = "\n\n".join(
-        f"**{escape_inline(name)}**\n\n" + format_code_block(shorten_error(outcome.detail))
+        f"**{escape_inline(labels[name])}**\n\n" + format_code_block(shorten_error(outcome.detail))
         for name, outcome in outcomes.items()
         if outcome.has_failed and outcome.detail
     )
@@ -87,7 +99,7 @@ def format_progress_comment(
     rows = sorted(enumerate(outcomes.items()), key=lambda row: row[1][1].is_finished)
     table = join_lines_within_limit(
         "| Stack | Result | Details | Plan |\n|---|---|---|---|",
-        {position: _format_row(name, outcome) for position, (name, outcome) in rows},
+        {position: _format_row(labels[name], outcome) for position, (name, outcome) in rows},
         limit - len(summary + hint + errors) - 100,
         len(rows),
         lambda count: f"| … and {count} more | | | |",
@@ -198,7 +210,7 @@ def format_plan_comment(
 
 def _describe_plan(waiting: WaitingPlan) -> str:
     notes = waiting.plan.notes
-    lines = [f"- **{escape_inline(waiting.name)}**: {escape_inline(waiting.reason)}."]
+    lines = [f"- **{escape_inline(waiting.label)}**: {escape_inline(waiting.reason)}."]
     lines += (f"  - {format_text(note)}" for note in notes[:_MAX_NOTES])
     if count := len(notes[_MAX_NOTES:]):
         lines.append(f"  - … and {count} more")
@@ -206,7 +218,7 @@ def _describe_plan(waiting: WaitingPlan) -> str:
 
 
 def _make_diff(waiting: WaitingPlan) -> CollapsibleDiff:
-    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.name}", waiting.plan.text)
+    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.label}", waiting.plan.text)
 
 
 def _format_row(name: str, outcome: StackProgress) -> str:

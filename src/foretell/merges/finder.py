@@ -26,7 +26,13 @@ from foretell.merges.contributors import find_contributors
 from foretell.merges.protection import list_commits_before_merge
 from foretell.merges.records import FailedApply, RecordSigner
 from foretell.merges.requirements import RequirementsReader
-from foretell.merges.schedule import Graph, StackProgress, StackState, list_reachable
+from foretell.merges.schedule import (
+    Graph,
+    StackProgress,
+    StackState,
+    format_stack_name,
+    list_reachable,
+)
 from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.model.pull_request import CommentReaction, MergedPullRequest
 from foretell.system.git.changes import (
@@ -59,6 +65,10 @@ class Merge:
     """The positions of the environments of its stacks, also of those that a newer one applies."""
     overtaken_by: Mapping[str, int]
     """By stack: another pull request that was applied after this one was planned."""
+
+    def format_name(self, name: str) -> str:
+        """Return a stack's name for comments and logs."""
+        return format_stack_name(name, self.signer.repository)
 
     def find_failed_apply(self, name: str) -> FailedApply | None:
         """Return a stack's failed apply, unless a later run has used the stack's approvals."""

@@ -19,7 +19,7 @@ from foretell.forges.pipeline import AttachRecord, retry_request
 from foretell.merges.approvals import explain_void_review, list_standing_reviews
 from foretell.merges.conversation import Conversation
 from foretell.merges.records import PlanRecord, RecordSigner, measure_record, shrink_record
-from foretell.merges.schedule import name_stacks
+from foretell.merges.schedule import format_stack_name, name_stacks
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request import PullRequestComment, ReviewState, Vote
@@ -151,8 +151,9 @@ async def _list_steps(
             step += f" The plans are the same as for {first}, so a review of those still counts."
         steps.append(step)
     if later:
+        labels = [format_stack_name(name, conversation.signer.repository) for name in later]
         steps.append(
-            f"A review isn't enough for {escape_inline(join_names(later, _MAX_NAMES))}. After the "
+            f"A review isn't enough for {escape_inline(join_names(labels, _MAX_NAMES))}. After the "
             f"merge, a new comment shows what is planned there, and asks for a {Vote.APPROVE}."
         )
     return steps

@@ -135,7 +135,8 @@ class ApplyRun:
             outcome = StackProgress(StackState.FAILED_EARLIER, failed.error)
         # A destroy doesn't depend on the order, so all of them can be approved at once.
         elif obstacles and (permit.approved or permit.begun or not merge.is_removed(name)):
-            held = StackProgress(StackState.HELD, f"for {join_names(obstacles, 3)}")
+            labels = [merge.format_name(other) for other in obstacles]
+            held = StackProgress(StackState.HELD, f"for {join_names(labels, 3)}")
             outcome = await self._plan_ahead(name, merge, permit, obstacles) or held
         else:
             outcome = await self._apply(name, merge, permit)
@@ -144,7 +145,7 @@ class ApplyRun:
         self._outcomes[name] = outcome
         detail = f": {outcome.detail}" if outcome.detail else ""
         plan = f" (plan {outcome.plan})" if outcome.plan else ""
-        self.log(f"{name}: {outcome.state}{detail}{plan}")
+        self.log(f"{merge.format_name(name)}: {outcome.state}{detail}{plan}")
         if outcome.state is StackState.APPLIED:
             await self._try_to_report(merge)
 
@@ -231,8 +232,11 @@ class ApplyRun:
             reasons.insert(0, _explain_missing_approval(name, merge, permit, plan.digests))
         reason = "; ".join(reasons)
 
-        self.log(f"\n{name}\n{plan.text}")
-        waiting = self._waiting[name] = WaitingPlan(name, receipts, reason, plan, is_removed)
+        self.log(f"\n{merge.format_name(name)}\n{plan.text}")
+        waiting = WaitingPlan(
+            name, receipts, reason, plan, is_removed=is_removed, repository=merge.signer.repository
+        )
+        self._waiting[name] = waiting
         return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
 
     async def _announce(self, name: str, merge: Merge, plan: PlanDigests) -> None:
@@ -270,7 +274,11 @@ class ApplyRun:
         def format_body(limit: int) -> str:
             record = shrink_progress(progress, limit // 2)
             text = format_progress_comment(
-                outcomes, record, self.client.job_url, limit - MARKER_LENGTH
+                outcomes,
+                record,
+                self.client.job_url,
+                limit - MARKER_LENGTH,
+                repository=merge.signer.repository,
             )
             return merge.signer.attach(record, f"{marker}\n{text}")
 

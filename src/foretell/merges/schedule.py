@@ -77,6 +77,21 @@ def name_stacks(invocations: Sequence[tuple[str, str, str, str]]) -> list[str]:
     return [name if counts[name] == 1 else " / ".join(parts) for name, parts in pairs]
 
 
+def format_stack_name(name: str, repository: str) -> str:
+    """Return a stack's name for people. Signed records and receipts keep the full name.
+
+    Discovery fills in a missing resource with the deployment's name, and a missing environment with
+    the repository's. So in `acme/shop`, `db / prod / db` is shown as `db / prod`, and
+    `db / shop / db` as `db`.
+    """
+    match name.split(" / "):
+        case [deployment, environment, resource] if resource == deployment:
+            is_unnamed = environment.lower() == repository.rpartition("/")[2].lower()
+            return deployment if is_unnamed else f"{deployment} / {environment}"
+        case _:
+            return name
+
+
 def merge_graphs(graphs: Iterable[Graph]) -> Graph:
     """Return a graph with the edges of all."""
     merged: dict[str, set[str]] = {}

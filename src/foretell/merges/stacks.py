@@ -28,6 +28,7 @@ from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
+    format_stack_name,
     name_stacks,
 )
 from foretell.model.approvers import ApproverRule
@@ -161,8 +162,9 @@ class MergedRepository:
             for node in upstreams:
                 readers[names[node.name]].append(name)
         order = graph.list_predecessors()
+        labels = {key: format_stack_name(name, self.origin.name) for key, name in names.items()}
         heirs = {
-            name: f"{names[heir]} {'now has' if is_certain else 'may now have'} its state"
+            name: f"{labels[heir]} {'now has' if is_certain else 'may now have'} its state"
             for key, name in names.items()
             for heir, is_certain in stacks.find_heirs(key).items()
         }
@@ -282,7 +284,8 @@ class StackApplier:
             terragrunt=programs.terragrunt if programs else None,
         )
         (name,) = name_stacks([_identify(context)])  # the lines of parallel stacks alternate
-        control = replace(self.control, log=lambda line: self.control.log(f"{name}: {line}"))
+        label = format_stack_name(name, self.repository.origin.name)
+        control = replace(self.control, log=lambda line: self.control.log(f"{label}: {line}"))
         outcome = await apply_approved(apply, runner.tools.settings, masker, control)
         return outcome, masker.rules
 

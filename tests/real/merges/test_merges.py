@@ -420,7 +420,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
         fifo.unlink()
         assert "an earlier apply was cut off" in shop.run(command, 2)
         fake.react(max(fake.notes), "kim", "rocket")
-        assert "dns / dev / dns: Applied: 1 added, 0 changed" in shop.run(command)
+        assert "dns / dev: Applied: 1 added, 0 changed" in shop.run(command)
         assert "left to apply" in shop.run(command)
     assert "second" in (stacks.states / "blue/terraform.tfstate").read_text()
 
@@ -675,3 +675,19 @@ def test_a_plan_rejects_approvers_without_a_stack(shop: Shop, github: GithubShop
 
     for command in ("plan --comment", "plan --base main", "inventory validate"):
         assert "approvers.prd matches no Terraform stack" in shop.run(command, 1)
+
+
+def test_a_stack_without_an_environment_goes_by_its_own_name(
+    shop: Shop, github: GithubShop
+) -> None:
+    use_only_dns(shop, GUESSES, "")
+    github.push()
+    shop.stacks.write("db/main.tf", (shop.stacks.folder / DNS).read_text() + OLD_FIREWALL)
+    shop.stacks.replace("db/main.tf", "/default", "/db")
+    github.open(1, is_planned=False)
+    github.merge(1)
+
+    assert "\ndb: Needs approval" in shop.run("apply", 2)
+    report, request = github.read(1)
+    assert "| db | ✋" in report
+    assert "- **db**: " in request

@@ -286,7 +286,9 @@ def test_a_long_report_keeps_its_record_and_its_failures() -> None:
     outcomes = {f"{n:0200}": StackProgress(StackState.APPLIED, "1 added") for n in range(500)}
     outcomes["db"] = StackProgress(StackState.FAILED, "```\n@kim")
     record = ApplyRecord({name: outcomes[name] for name in outcomes.keys() - {"db"}}, False, {}, {})
-    body = SIGNER.attach(record, format_progress_comment(outcomes, record, "", 16_000))
+    body = SIGNER.attach(
+        record, format_progress_comment(outcomes, record, "", 16_000, repository="acme/shop")
+    )
     assert len(body) <= 16_000
     assert "| db | ❌ Failed |" in body
     assert "````\n```\n@kim\n````" in body
