@@ -92,9 +92,9 @@ def _make_pattern(change: Change, unknown_paths: tuple[bytes, ...], key: bytes) 
     planned = _Planned(change.after, change.after_unknown, change.after_sensitive)
     after, unknown, sensitive = _make_unknown(planned, (), lambda x: _digest(key, x) in digests)
     general = replace(change, after=after, after_unknown=unknown, after_sensitive=sensitive)
-    # Otherwise, the new object of a finished replacement could be replaced once more.
-    replaced = change.before if change.is_replace else None
-    values = _digest(key, (change.address, serialize_change(general), dump_canonical(replaced)))
+    # Only the object that was planned may be destroyed, and not a restored one at its address.
+    destroyed = change.before if "delete" in change.actions and not change.deposed else None
+    values = _digest(key, (change.address, serialize_change(general), dump_canonical(destroyed)))
     return ChangePattern(_digest_subject(change, key), unknown_paths, values)
 
 

@@ -104,3 +104,8 @@ def test_completed_steps_are_known_only_from_familiar_output(
     for line in output.splitlines():
         progress.read_line(line)
     assert progress.list_completed(replace(EMPTY, changes=(APPROVED,)), error) == expected
+
+
+def test_a_deletion_that_timed_out_does_not_cover_a_restored_object() -> None:
+    deletion = Change("b", ("delete",), before=BEFORE)
+    assert not finishes(deletion, replace(deletion, before=BEFORE | {"id": "restored"}))
