@@ -276,12 +276,13 @@ def read_approvals(
 ) -> Approvals:
     """Return the decisions of `writers`, which are the candidates that have write access.
 
-    `contributors` have commits in the pull request. Like its author, they can object and cancel,
-    but not approve. An approval from before `cutoff` has expired.
+    `contributors` have commits in the pull request. They can object, but not approve.
+    An approval from before `cutoff` has expired.
     """
-    others = set(writers) - {discussion.pull.author, *contributors}
+    objectors = set(writers) - {discussion.pull.author}
+    approvers = objectors.difference(contributors)
     reviews = [review for review in reviews if review.author in writers]
-    reviewers, objection = _evaluate_reviews(discussion, reviews, others, cutoff)
+    reviewers, objection = _evaluate_reviews(discussion, reviews, approvers, cutoff)
     record = discussion.record
     stacks = record.stacks if record and reviewers else {}
 
@@ -290,7 +291,8 @@ def read_approvals(
     skipped: dict[str, str] = {}
     newest = {plan.stack: id for id, plans in discussion.posted.items() for plan in plans}
     for reaction in reactions:
-        if reaction.author not in others:
+        eligible = approvers if reaction.vote is Vote.APPROVE else objectors
+        if reaction.author not in eligible:
             continue
 
         posted = discussion.posted.get(reaction.comment_id, ())

@@ -71,6 +71,7 @@ class ApplyRun:
     _failed_applies: dict[str, FailedApply] = field(default_factory=dict)
     _started: dict[str, PlanDigests] = field(default_factory=dict)
     """The approved plan of each apply that this run has started."""
+    _canceled: set[str] = field(default_factory=set)
     _keeping_outputs: set[str] = field(default_factory=set)
     """The stacks that aren't applied yet, but whose plans change no output."""
 
@@ -86,6 +87,7 @@ class ApplyRun:
             graph = merge_graphs([graph, order_by_rank(graph, ranks)])
         order = [name for name in sort_stacks(graph) if name in owners]
         self._outcomes = dict.fromkeys(order, StackProgress(StackState.PENDING))
+        self._canceled = {name for name in order if owners[name].approvals.canceled_by}
         await self._start_reports()
         slots, tasks = asyncio.Semaphore(self.concurrency), dict[str, asyncio.Task[None]]()
 
@@ -94,7 +96,10 @@ class ApplyRun:
                 await tasks[earlier]
             async with slots:
                 obstacles = find_obstacles(name, graph, self._outcomes)
-                if not self.stopping.is_set():
+                canceled = sorted(self._canceled & list_reachable([name], graph))
+                if canceled and name not in self._canceled:
+                    await self._revoke_approvals(name, owners[name], canceled)
+                elif not self.stopping.is_set():
                     await self._process(name, owners[name], obstacles)
 
         tasks.update({name: asyncio.create_task(process_in_turn(name)) for name in order})
@@ -122,24 +127,43 @@ class ApplyRun:
     def _list_outcomes(self, merge: Merge) -> dict[str, StackProgress]:
         return {**merge.finished, **_select_targets(self._outcomes, merge)}
 
-    async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> None:
+    async def _revoke_approvals(self, name: str, merge: Merge, canceled: Sequence[str]) -> None:
+        """Hold a stack that comes after the `canceled` stacks of another pull request.
+
+        Those count as finished from now on. So without this, canceling a failed fix for staging
+        would release the original change to production.
+        """
+        await self._discard_approvals(name, merge)
+        labels = join_names([merge.format_name(other) for other in canceled])
+        detail = f"for a new approval, because the apply of {labels} was canceled"
+        self._outcomes[name] = StackProgress(StackState.HELD, detail)
+
+    async def _decide(self, name: str, merge: Merge, obstacles: Sequence[str]) -> StackProgress:
+        """Skip, hold or apply a stack. `obstacles` are the unfinished stacks before it."""
+        if person := merge.approvals.canceled_by or merge.approvals.skipped.get(name):
+            return StackProgress(StackState.SKIPPED, f"by {person}")
+
         permit = self._make_permit(name, merge)
         failed = merge.find_failed_apply(name)
-        if person := merge.approvals.canceled_by or merge.approvals.skipped.get(name):
-            outcome = StackProgress(StackState.SKIPPED, f"by {person}")
-        elif (
+        # A failed apply has used up the earlier approvals, so any in the permit are newer than it.
+        if (
             failed
             and not permit.approved
             and not self.job.may_resume(failed, merge.discussion.pull)
         ):
-            outcome = StackProgress(StackState.FAILED_EARLIER, failed.error)
+            return StackProgress(StackState.FAILED_EARLIER, failed.error)
+
         # A destroy doesn't depend on the order, so all of them can be approved at once.
-        elif obstacles and (permit.approved or permit.begun or not merge.is_removed(name)):
-            labels = [merge.format_name(other) for other in obstacles]
-            held = StackProgress(StackState.HELD, f"for {join_names(labels, 3)}")
-            outcome = await self._plan_ahead(name, merge, permit, obstacles) or held
-        else:
-            outcome = await self._apply(name, merge, permit)
+        is_unapproved_destroy = merge.is_removed(name) and not (permit.approved or permit.begun)
+        if not obstacles or is_unapproved_destroy:
+            return await self._apply(name, merge, permit)
+
+        labels = [merge.format_name(other) for other in obstacles]
+        held = StackProgress(StackState.HELD, f"for {join_names(labels)}")
+        return await self._plan_ahead(name, merge, permit, obstacles) or held
+
+    async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> None:
+        outcome = await self._decide(name, merge, obstacles)
         if outcome.is_finished and name not in self._started:
             await self._discard_approvals(name, merge)
         self._outcomes[name] = outcome

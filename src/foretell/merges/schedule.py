@@ -151,9 +151,7 @@ def choose_apply_exit_code(
     waiting = {StackState.NEEDS_APPROVAL, StackState.HELD}
     own_states = {outcome.state for outcome in own if not outcome.is_finished}
     other_states = {outcome.state for outcome in others if not outcome.is_finished}
-    if own_states - waiting or other_states - waiting - {
-        StackState.GUESSED,
-        StackState.FAILED_EARLIER,
-    }:
+    tolerated_in_others = {*waiting, StackState.GUESSED, StackState.FAILED_EARLIER}
+    if own_states - waiting or other_states - tolerated_in_others:
         return 1
     return 2 if own_states else 0

@@ -185,9 +185,7 @@ def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
     assert decide([POSTED], [], [react()]).confirmed == [Approval("app", OTHER_PLAN, 2)]
     approvals = decide([POSTED], [], [react(vote=Vote.SKIP)])
     assert (approvals.skipped, approvals.confirmed) == ({"app": "kim"}, [])
-    others = [
-        react(author, vote) for author in ("author", "pusher", "reader", "bot") for vote in Vote
-    ]
+    others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
     approvals = decide([POSTED], [], others)
     assert (approvals.skipped, approvals.confirmed) == ({}, [])
     assert approvals.is_pending([WAITING.approval])
@@ -434,3 +432,8 @@ def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], endi
 
     needed = Approval("db", make("new", current), 0)
     assert approvals.explain_refusal(needed, is_removed=False).endswith(ending)
+
+
+def test_a_contributor_can_reject_a_posted_plan_but_not_approve_it() -> None:
+    approvals = decide([POSTED], [], [react("pusher", vote) for vote in Vote])
+    assert (approvals.skipped, approvals.confirmed) == ({"app": "pusher"}, [])

@@ -526,3 +526,15 @@ async def test_a_misspelled_environment_stops_the_apply(project: Project) -> Non
     await project.merge("prod")
     with pytest.raises(InvalidRequest, match="matches no Terraform stack: did you mean 'prod'"):
         await project.apply()
+
+
+async def test_canceling_a_failed_fix_does_not_release_production(project: Project) -> None:
+    await project.merge("staging", "prod")
+    await project.apply(FAILED)
+    fix = await project.merge("staging")
+    await project.apply(FAILED)
+
+    fix.reject("Foretell Apply", "author")
+
+    assert await project.apply() == {1: ["Skipped", "Waiting"], 2: ["Skipped"]}
+    assert await project.apply() == {1: ["Skipped", "Needs approval"]}
