@@ -8,9 +8,12 @@ A rule names an environment, but protects the states of that environment's stack
 Each commit has its own `Protection`, and an apply must satisfy the rules of all that count.
 """
 
+import posixpath
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import unquote
 
 from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request import MergedPullRequest, PullRequestCommit
@@ -41,16 +44,33 @@ class Protection:
 
     def select_rules(self, name: str, stack: StackIdentity) -> list[ApproverRule]:
         """Return the rules for the stack's environment, and for each one that has its state."""
-        # An unknown address could be any state. That matters only if the stack is new or has moved:
-        # otherwise, every stack with a `pg` backend would always need production's approvers.
-        has_moved = self.stacks.get(name) != stack
-
+        previous = self.stacks.get(name)
         environments = {stack.environment}
         for other in self.stacks.values():
-            is_certain = is_known(stack.address) and is_known(other.address)
-            if may_be_equal(stack.address, other.address) and (is_certain or has_moved):
+            if _may_share_state(stack, previous, other):
                 environments.add(other.environment)
         return [rule for rule in self.rules if rule.environment in environments]
+
+
+def _may_share_state(
+    stack: StackIdentity, previous: StackIdentity | None, other: StackIdentity
+) -> bool:
+    """Return whether a stack may have the state of `other`. `previous` is None for a new stack."""
+    # An unchanged stack needs proof. Otherwise, all stacks with the backend `pg`, whose addresses
+    # are unknown, would always need production's approvers.
+    if stack == previous:
+        return is_known(stack.address) and stack.address == other.address
+
+    # One state can have many addresses, so a stack that gets another address may now have any.
+    if previous and previous.address != stack.address:
+        return True
+    return may_be_equal(_simplify(stack.address), _simplify(other.address))
+
+
+def _simplify(address: str) -> str:
+    """Remove what a backend may ignore: case, escapes, `..`, and a URL's query and fragment."""
+    path = re.split("[?#]", address)[0]
+    return posixpath.normpath(unquote(path).lower())
 
 
 async def list_commits_before_merge(

@@ -35,20 +35,25 @@ class RequirementsReader:
         at_tip = await self._read_protection(self.tip)
         check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
 
-        protections = [at_tip]
-        for commit in before_merge:
-            try:
-                protections.append(await self._read_protection(commit))
-            except InvalidRequest as error:  # the pull request may be the inventory's repair
-                self.log(f"warning: cannot read the approvers before the merge: {error.message}")
+        earlier = [await self._read_earlier_protection(commit) for commit in before_merge]
 
         rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
         for name, target in targets.items():
-            for protection in protections:
+            for protection in (at_tip, *earlier):
                 rules[name].update(protection.select_rules(name, target.identity))
 
         all_rules = set[ApproverRule]().union(*rules.values())
         return Requirements(rules, await self._read_teams(all_rules))
+
+    async def _read_earlier_protection(self, commit: str) -> Protection:
+        """Read as much as possible: the pull request may be the repair of an invalid inventory."""
+        rules: Sequence[ApproverRule] = ()
+        try:
+            rules = await self.repository.read_approvers(commit)
+            return await self._read_protection(commit)
+        except InvalidRequest as error:
+            self.log(f"warning: the inventory before the merge is invalid: {error.message}")
+            return Protection(rules)
 
     async def _read_protection(self, commit: str) -> Protection:
         if commit not in self._protections:

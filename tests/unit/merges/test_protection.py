@@ -25,6 +25,8 @@ STACKS = {
         ("new in dev", StackIdentity("dev", "s3:states/dev/new"), False),
         ("moved", StackIdentity("dev", "s3:states/prod/db"), True),
         ("moved, with a computed key", StackIdentity("dev", f"s3:states/{UNKNOWN}"), True),
+        ("another spelling", StackIdentity("dev", "s3:states/dev/..//%70rod/db#x"), True),
+        ("dev dns", StackIdentity("dev", "s3:alias/prod/db"), True),
         ("dev dns", STACKS["dev dns"], False),
         ("dev dns", replace(STACKS["prod dns"], environment="dev"), True),
     ],
