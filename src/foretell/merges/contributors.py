@@ -31,7 +31,11 @@ async def find_contributors(commits: Sequence[PullRequestCommit], clone: Path) -
 
 
 async def _find_rebaser(commits: Sequence[PullRequestCommit], clone: Path) -> str | None:
-    """Return the committer of the first commit, unless it's still on its original base."""
+    """Return the committer of the first commit, if the dates suggest that they rebased it.
+
+    Only a rebase gives a commit a parent that is newer than its author date. If the clone lacks
+    that parent, a rebase is assumed.
+    """
     shas = {commit.sha for commit in commits}
     for commit in commits:
         if len(commit.parents) == 1 and commit.parents[0] not in shas:

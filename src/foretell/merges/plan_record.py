@@ -62,6 +62,7 @@ async def sign_plans(
             removed.append(name)
     # Only a removal needs the base, so the comment usually stays if only the branch moves.
     base = report.base if removed else ""
+    has_overrides = any(map(_is_overridden, report.targets))
     record = PlanRecord(
         head=conversation.client.job.ref.sha,
         passed=passed,
@@ -69,9 +70,7 @@ async def sign_plans(
         base=base,
         overridden=overridden,
         overridden_at=min(override_times, default=None),
-        override_branch=conversation.target_branch
-        if any(map(_is_overridden, report.targets))
-        else None,
+        override_branch=conversation.target_branch if has_overrides else None,
     )
 
     previous = find_same_plans(record, signer, conversation.comments)

@@ -19,8 +19,7 @@ def click_update_branch(style: str, repository: GiteaRepository) -> None:
 
 
 def commit(repository: GiteaRepository, *options: str) -> None:
-    repository.git("rm", "guard.tf")
-    repository.git("commit", "--message=Tidy up", *options, user=REVIEWER)
+    repository.git("commit", "--message=Tidy up", "--allow-empty", *options, user=REVIEWER)
     repository.git("push", "--force", "origin", "feature")
 
 
@@ -30,6 +29,7 @@ def amend(repository: GiteaRepository) -> None:
 
 def edit_in_merge(repository: GiteaRepository) -> None:
     repository.git("merge", "--no-commit", "main")
+    repository.git("rm", "--force", "db.tf")
     commit(repository)
 
 
@@ -46,12 +46,12 @@ ACTIONS: Mapping[str, Callable[[GiteaRepository], None]] = {
 async def test_only_work_of_their_own_disqualifies_a_reviewer(
     gitea: Gitea, tmp_path: Path, action: str
 ) -> None:
-    repository = gitea.create_repository(tmp_path, {"main.tf": LINES, "guard.tf": "guard\n"})
+    repository = gitea.create_repository(tmp_path, {"main.tf": LINES})
     repository.add_writer(REVIEWER)
     wait_for_next_second()
     pull = repository.open_pull_request({"main.tf": LINES.replace("a", "A")})
     repository.take_job()
-    repository.push("main", {"main.tf": LINES.replace("c", "C")})
+    repository.push("main", {"main.tf": None, "moved.tf": LINES, "db.tf": "db\n"})
     repository.git("switch", "feature")
     pull.wait_until_mergeable()
 

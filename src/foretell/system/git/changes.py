@@ -160,14 +160,19 @@ async def read_commit_time(repository: Path, sha: str) -> datetime | None:
 
 
 async def merge_has_edits(repository: Path, sha: str) -> bool:
-    """Return whether a merge commit differs from all its parents in the same lines.
+    """Return whether a merge commit differs from the automatic merge of its parents.
 
-    Returns False if the clone doesn't have the commit.
+    Returns False if that is unknown: the clone lacks the history, or git is older than 2.36.
     """
-    if not await find_merge_base(repository, sha, sha):
+    try:
+        first, second, *others = await read_parents(repository, sha)
+        if not await find_merge_base(repository, first, second):
+            return False
+        options = "--remerge-diff", "--format=", "--name-only", "--end-of-options"
+        edited_files = await _run_git(repository, "show", *options, sha)
+    except InvalidRequest:
         return False
-    diff = await _run_git(repository, "diff-tree", "--cc", "--text", "-U0", "--end-of-options", sha)
-    return b"\n@@@" in diff
+    return bool(others or edited_files.strip())  # git can't repeat a merge of three branches
 
 
 async def list_ancestors(repository: Path, sha: str, count: int) -> list[str]:
