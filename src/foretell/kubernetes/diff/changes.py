@@ -132,7 +132,7 @@ class Differ:
         new = annotate_changes(self._secrets, pair.before, pair.after, old, new)
 
         if pair.identity.title in self._options.unrendered_inputs:
-            return _MaskedPair(omit_unchanged_inputs(old, new), omit_unchanged_inputs(new, old))
+            old, new = omit_unchanged_inputs(old, new)
         return _MaskedPair(old, new)
 
     def _exposes_secret(self, pair: Pair) -> bool:

@@ -5,9 +5,12 @@ a HelmRelease, the chart is skipped, but the report still contains the HelmRelea
 values. Any of them could be secret, and the reviewer needs none of the unchanged ones.
 """
 
+import re
 from typing import Any, Final
 
+from foretell.secrets.randomness import find_tokens
 from foretell.secrets.readable import is_common_value, is_public_identifier
+from foretell.text.diff.align import align
 
 OMITTED: Final = "(unchanged, not shown)"
 
@@ -18,31 +21,67 @@ _INPUT_KEYS: Final = frozenset(
         "data",  # a ConfigMap in `valuesFrom` or `substituteFrom`
     }
 )
+_LOCATOR_KEYS: Final = ("apiVersion", "kind", "name", "namespace", "labelSelector", "path")
+"""These identify a parameter or the target of a patch, which a reviewer needs to read a change."""
+_SETTING_LINE: Final = re.compile(r"([ \t-]*+([\w./-]++): ++)(.++)")
 
 
-def omit_unchanged_inputs(value: Any, other: Any, *, is_input: bool = False) -> Any:
-    """Return one version of an object without the input strings that the `other` version shares.
+def omit_unchanged_inputs(old: Any, new: Any, *, is_input: bool = False) -> tuple[Any, Any]:
+    """Return both versions of an object, with `OMITTED` for each unchanged input string."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        return _omit_in_maps(old, new, is_input=is_input)
+    if isinstance(old, list) and isinstance(new, list):
+        return _omit_in_lists(old, new, is_input=is_input)
+    if not (is_input and isinstance(old, str) and isinstance(new, str)):
+        return old, new
 
-    Apply it to both versions. It omits the same strings from each, so their diff stays the same.
-    """
-    if isinstance(value, dict) and isinstance(other, dict):
-        fields = {
-            key: omit_unchanged_inputs(
-                child, other.get(key), is_input=is_input or key in _INPUT_KEYS
-            )
-            for key, child in value.items()
-        }
-        if "name" in value and "value" in value:  # the name of a parameter is a key
-            fields["name"] = value["name"]
-        return fields
+    if old != new:
+        return _omit_in_texts(old, new)
+    return (old, new) if _is_harmless(old) else (OMITTED, OMITTED)
 
-    if isinstance(value, list) and isinstance(other, list):
-        # Items can move, so they're matched by content and not by position.
-        return [
-            omit_unchanged_inputs(item, item, is_input=is_input) if item in other else item
-            for item in value
-        ]
 
-    if is_input and isinstance(value, str) and value == other:
-        return value if is_common_value(value) or is_public_identifier(value) else OMITTED
-    return value
+def _omit_in_maps(old: dict[str, Any], new: dict[str, Any], *, is_input: bool) -> tuple[Any, Any]:
+    old = dict(old)
+    new = dict(new)
+    for key in old.keys() & new.keys():
+        if not _is_locator(key, old[key]):
+            is_child_input = is_input or key in _INPUT_KEYS
+            old[key], new[key] = omit_unchanged_inputs(old[key], new[key], is_input=is_child_input)
+    return old, new
+
+
+def _omit_in_lists(old: list[Any], new: list[Any], *, is_input: bool) -> tuple[Any, Any]:
+    old = list(old)
+    new = list(new)
+    for i, j in _pair_in_order(old, new):
+        old[i], new[j] = omit_unchanged_inputs(old[i], new[j], is_input=is_input)
+    return old, new
+
+
+def _omit_in_texts(old: str, new: str) -> tuple[str, str]:
+    """Omit the values of the unchanged `key: value` lines in embedded YAML, such as a patch."""
+    old_lines = old.split("\n")
+    new_lines = new.split("\n")
+    for i, j in _pair_in_order(old_lines, new_lines):
+        if old_lines[i] == new_lines[j] and (setting := _SETTING_LINE.fullmatch(old_lines[i])):
+            prefix, key, value = setting.groups()
+            if not (_is_locator(key, value) or _is_harmless(value)):
+                old_lines[i] = new_lines[j] = prefix + OMITTED
+    return "\n".join(old_lines), "\n".join(new_lines)
+
+
+def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:
+    """Return the indexes of corresponding items. One that has moved is a change, and is skipped."""
+    pairs: list[tuple[int, int]] = []
+    for i, j in sorted((i, j) for i, j in align(old, new) if i is not None and j is not None):
+        if not pairs or j > pairs[-1][1]:
+            pairs.append((i, j))
+    return pairs
+
+
+def _is_locator(key: str, value: Any) -> bool:
+    return key in _LOCATOR_KEYS and isinstance(value, str) and not find_tokens(value)
+
+
+def _is_harmless(text: str) -> bool:
+    return is_common_value(text) or is_public_identifier(text)

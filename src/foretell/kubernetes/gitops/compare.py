@@ -233,7 +233,7 @@ class RowComparer:
         return failed
 
     @cached_property
-    def _input_titles(self) -> frozenset[str]:
+    def _failed_input_titles(self) -> frozenset[str]:
         """The objects that pass values to the failed sources."""
         return self._list_input_titles(self._failed_pairs)
 
@@ -264,7 +264,7 @@ class RowComparer:
         objects = defaultdict[str, list[KubeObject]](lambda: [{}, {}])
         for side, renders in enumerate((self.pairs.current, self.pairs.proposed)):
             for item in list_objects(renders):
-                if item.title in self._input_titles:
+                if item.title in self._failed_input_titles:
                     objects[str(item.key)][side] = item.value
         inputs = replace(inputs, settings={**inputs.settings, **objects})
         return await self.tools.isolation.run(list_input_secrets, inputs)
@@ -332,7 +332,7 @@ class RowComparer:
             target.subject,
             has_findings=False,
             outside_git=target.outside_git,
-            without_context=self._input_titles,
+            without_context=self._failed_input_titles,
             unrendered_inputs=self._unrendered_input_titles & row.titles,
             unknown_current_hint=target.unknown_current_hint,
         )

@@ -1,0 +1,46 @@
+"""Leaving out unchanged inputs hides their values, but never a change."""
+
+from typing import Any
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
+from tests.canary import assert_absent
+
+LINES = st.sampled_from(["mode: wide-open", "mode: very-strict", "--auth=off"])
+VALUES = st.recursive(
+    st.lists(LINES, max_size=3).map("\n".join),
+    lambda inner: st.lists(inner) | st.dictionaries(st.sampled_from(["name", "value"]), inner),
+    max_leaves=6,
+)
+
+
+@given(VALUES, VALUES)
+@example(["--mode=open", "--mode=strict"], ["--mode=strict", "--mode=open"])
+def test_versions_differ_afterward_exactly_if_they_did_before(old: Any, new: Any) -> None:
+    shown_old, shown_new = omit_unchanged_inputs({"values": old}, {"values": new})
+    assert (shown_old == shown_new) == (old == new)
+
+
+def test_an_appended_duplicate_is_shown() -> None:
+    arguments = ["--auth=off", "--auth=on"]
+    _, new = omit_unchanged_inputs({"values": arguments}, {"values": [*arguments, "--auth=off"]})
+    assert new["values"][-1] == "--auth=off"
+
+
+@pytest.mark.parametrize("key", ["sources", "patches"])
+def test_an_unchanged_value_in_a_changed_list_item_is_left_out(key: str) -> None:
+    def make_spec(timeout: str) -> Any:
+        patch = f"spec:\n  timeout: {timeout}\n  values:\n    seed: canary-weak\n"
+        items = {
+            "sources": {"name": "web-app", "ref": timeout, "valuesObject": {"seed": "canary-weak"}},
+            "patches": {"target": {"name": "web-app"}, "patch": patch},
+        }
+        return {key: [items[key]]}
+
+    shown = str(omit_unchanged_inputs(make_spec("10m30s"), make_spec("20m30s")))
+
+    assert_absent("canary", shown)
+    assert all(text in shown for text in ("web-app", "10m30s", "20m30s"))
