@@ -262,6 +262,12 @@ def compare_renders(
     return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
 
 
+def _make_whole_word_pattern(text: str) -> str:
+    """Return a regular expression for a text, even if YAML has folded it over several lines."""
+    words = r"\s+".join(map(re.escape, text.split()))
+    return rf"(?<!\w){words}(?!\w)"
+
+
 def _diff_manifests(
     current: Manifests | None,
     proposed: Manifests | None,
@@ -293,7 +299,7 @@ def _diff_manifests(
     secrets = Secrets(
         options.names,
         values=diff_config.placeholders | diff_config.always_masked,
-        patterns=[rf"(?<!\w){re.escape(value)}(?!\w)" for value in diff_config.always_masked],
+        patterns=map(_make_whole_word_pattern, diff_config.always_masked),
     )
     secrets.set_inputs([before.values, after.values], diff_config.outside_git)
     for side in (before, after):

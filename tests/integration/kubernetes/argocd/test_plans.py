@@ -600,6 +600,25 @@ async def test_a_value_that_only_the_live_application_has_is_masked(
     assert_absent("pepper", repr(outcome))
 
 
+@pytest.mark.parametrize(
+    ("live", "desired"),
+    [
+        ("salt: pepper", 'salt: ""'),
+        ("salt: pepper-2024", "salt: changeme"),
+        ("env: [{name: A, value: b}, {name: SALT, value: pepper}]", "env: [{name: A, value: b}]"),
+        ("salt: >\n  red\n  pepper\n", "a: b"),
+    ],
+)
+async def test_a_placeholder_in_git_does_not_reveal_the_live_value(
+    harness: ArgoCdHarness, live: str, desired: str
+) -> None:
+    content = Directory([config_map("web")])
+    template = await deploy(harness, content, source={"helm": {"values": live}})
+    template["spec"]["source"]["helm"] = {"values": desired}
+
+    assert_absent("pepper", repr(await harness.plan(template)))
+
+
 async def test_a_live_parameter_is_shown_if_the_rendered_diff_has_it(
     harness: ArgoCdHarness,
 ) -> None:

@@ -4,17 +4,19 @@ People use `argocd app set` for values that must stay out of git. Argo CD redact
 it renders, so a plan can't determine whether such a value is secret, and has to assume that it is.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.server.config import JsonMap
-from foretell.secrets.readable import is_ref_or_setting
+from foretell.secrets.tracing import may_be_credential
 from foretell.text.nested import find_maps
 from foretell.text.yaml import load_documents
 
 _VALUE_KEYS: Final = ("value", "string", "array", "map")
 """The keys that hold a parameter's value. Only a plug-in's parameters use the last three."""
+_TRIVIAL_VALUE: Final = re.compile(r"(?i)true|false|\d{0,3}")
 
 
 def find_live_only_values(
@@ -22,17 +24,22 @@ def find_live_only_values(
 ) -> frozenset[str]:
     """Return the values of the live parameters that the desired Application doesn't set.
 
+    A value that could be a credential counts even if it's set there, perhaps to `changeme`.
+
     Args:
         live: The tool options of the live sources, such as the content of `helm`.
         desired: The same for the desired Application.
         public_text: Text that the report shows anyway. A value that occurs in it is skipped.
     """
-    desired_names = {name for name, _ in _list_parameters(desired)}
-    return frozenset(
-        value
-        for name, value in _list_parameters(live)
-        if name not in desired_names and value not in public_text and not is_ref_or_setting(value)
-    )
+    desired_names = {name for name, value in _list_parameters(desired) if value}
+
+    values = set()
+    for name, value in _list_parameters(live):
+        if value in public_text or _TRIVIAL_VALUE.fullmatch(value):
+            continue
+        if name not in desired_names or may_be_credential(value):
+            values.add(value)
+    return frozenset(values)
 
 
 def _list_parameters(tool_options: Sequence[JsonMap]) -> Iterator[tuple[str, str]]:
@@ -56,7 +63,9 @@ def _parse_values(text: str) -> Any:
 
 def _flatten(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
     """Yield each scalar with its dotted name, as in `helm --set`."""
-    if isinstance(value, dict):
+    if isinstance(value, dict) and value.keys() == {"name", "value"}:  # an item of `env`
+        yield from _flatten(value["value"], f"{name}.{value['name']}")
+    elif isinstance(value, dict):
         for key, child in value.items():
             yield from _flatten(child, f"{name}.{key}" if name else str(key))
     elif isinstance(value, list):
