@@ -79,10 +79,8 @@ class Collector(Walker):
         return value
 
     def is_public_setting(self, value: Any, key: str) -> bool:
-        return (
-            self._is_in_config_file
-            and self.inputs.is_ordinary_setting(str(value), self.names)
-            and not self.names.is_secret(key, is_variable=True)
+        return self._is_in_config_file and self.inputs.is_public_setting(
+            str(value), key, self.names
         )
 
     def visit_field_of_secret(self, value: Any, key: str) -> Any:

@@ -115,6 +115,22 @@ def merge_spans(spans: Iterable[Span]) -> list[Span]:
     return merged
 
 
+def find_substrings(candidates: Collection[str], text: str) -> set[str]:
+    """Return the candidates that occur in a text, without scanning it once for each of them."""
+    patterns = {candidate: re2.escape(candidate[:_MAX_PREFIX_LENGTH]) for candidate in candidates}
+    unique_patterns = sorted(set(patterns.values()))
+
+    matching: set[str] = set()
+    for start in range(0, len(unique_patterns), _MAX_RE2_PATTERNS):
+        batch = PatternSet(unique_patterns[start : start + _MAX_RE2_PATTERNS])
+        matching.update(batch.find_matching(text))
+    return {
+        candidate
+        for candidate in candidates
+        if patterns[candidate] in matching and candidate in text
+    }
+
+
 def list_encoded_forms(secret: str) -> set[str]:
     """Return the substrings that reveal a secret: as is, escaped, in hex and in base64."""
     return {*_list_plain_forms(secret), *_list_hex_forms(secret), *_list_base64_forms(secret)}

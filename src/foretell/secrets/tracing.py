@@ -17,9 +17,14 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from foretell.secrets.names import SecretNames
-from foretell.secrets.randomness import is_random
-from foretell.secrets.readable import is_common_value, is_public_identifier, may_be_object_name
-from foretell.secrets.search import list_encoded_forms
+from foretell.secrets.randomness import find_tokens, is_random
+from foretell.secrets.readable import (
+    is_common_value,
+    is_name,
+    is_public_identifier,
+    may_be_object_name,
+)
+from foretell.secrets.search import find_substrings, list_encoded_forms
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 
@@ -27,6 +32,12 @@ _MIN_CREDENTIAL_LENGTH: Final = 8
 _MAX_ENCODING_DEPTH: Final = 4
 _DELIMITERS: Final = re.compile(r"""[\s"'`,;:=/@?&|<>(){}\[\]]+""")
 _LETTERS: Final = re.compile(r"[A-Za-z]+")
+_SEPARATORS: Final = re.compile(r"[\s_-]+")
+_URL_HOST: Final = re.compile(r"(?<=://)[a-z\d.-]++(?=(?::\d++)?(?:/|\s|$))")
+_CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|database|db|bucket)_?(?:name)?\Z")
+"""Keys such as `dbHost`, whose values a reviewer must see even if they're part of a secret URL."""
+_SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
+"""Keys such as `bindpw`, which suggest a secret only if their value also ends up in a Secret."""
 
 
 class RenderInputs:
@@ -56,14 +67,18 @@ class RenderInputs:
         elif type(document) in (str, int):
             self._keys_by_value.setdefault(str(document).strip(), set()).add(key)
 
-    def is_ordinary_setting(self, value: str, names: SecretNames) -> bool:
-        """Return whether a value is an input from git, and neither it nor its key looks secret."""
-        keys = self._keys_by_value.get(value)
-        if not keys or self._outside_git is None or value in self._outside_git:
+    def is_public_setting(self, value: str, config_key: str, names: SecretNames) -> bool:
+        """Return whether a config file's value is from git, and nothing about it looks secret."""
+        input_keys = self._keys_by_value.get(value)
+        if not input_keys or self._outside_git is None or value in self._outside_git:
             return False
 
-        has_secret_key = any(names.is_secret(key, is_variable=True) for key in keys)
-        return not has_secret_key and not _list_possible_credentials(value)
+        for key in (*input_keys, config_key):
+            if names.is_secret(key, is_variable=True) or _SUSPICIOUS_KEY.search(key):
+                return False
+
+        is_short_password = value.isalnum() and not value.islower() and is_random(value)
+        return not is_short_password and not _list_possible_credentials(value)
 
     def find_credentials(self, secret_entries: Iterable[str]) -> Iterator[str]:
         """Yield the possible credentials among the inputs that occur in an entry of a Secret."""
@@ -74,32 +89,41 @@ class RenderInputs:
         if not layers:
             return
 
-        secret_text = _normalize("\0".join(layers))
-        for candidate in self._list_candidates():
-            if any(_normalize(form) in secret_text for form in list_encoded_forms(candidate)):
+        forms_by_candidate = {
+            candidate: set(map(_normalize, list_encoded_forms(candidate)))
+            for candidate in self._list_candidates()
+        }
+        all_forms = set[str]().union(*forms_by_candidate.values())
+        present = find_substrings(all_forms, _normalize("\0".join(layers)))
+        for candidate, forms in forms_by_candidate.items():
+            if forms & present:
                 yield candidate
+
+    def _is_connection_name(self, value: str) -> bool:
+        return all(map(_CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
 
     def _list_candidates(self) -> set[str]:
         # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
         unusual_keys = [key for key in self._keys if not may_be_object_name(key)]
+        values = [value for value in self._keys_by_value if not self._is_connection_name(value)]
 
         candidates: set[str] = set()
-        for text in (*self._keys_by_value, *unusual_keys):
+        for text in (*values, *unusual_keys):
             for layer in _decode_layers(text):
                 candidates.update(_list_possible_credentials(layer))
         return candidates
 
 
 def may_be_credential(text: str) -> bool:
-    """Return whether a text has at least 8 characters, and looks random or has letters and digits.
+    """Return whether a text has at least 8 characters, and looks random or contains a digit.
 
-    True for `plum7-harbor` and `xKqzPwvB`. False for `team-billing`, and for well-known identifiers
-    such as `eu-west-1`.
+    True for `plum7-harbor` and `xKqzPwvB`. False for `team-billing`, for dates and short numbers,
+    and for well-known identifiers such as `eu-west-1`.
     """
     if len(text) < _MIN_CREDENTIAL_LENGTH or is_common_value(text) or is_public_identifier(text):
         return False
     if any(character.isdigit() for character in text):
-        return True  # dates, IP addresses and short numbers are common values
+        return True
 
     # In camel case, `is_random` evaluates each word separately.
     camel_case = "".join(word[0].upper() + word[1:] for word in _LETTERS.findall(text))
@@ -116,6 +140,7 @@ def _list_possible_credentials(value: str) -> list[str]:
         return []
 
     parts = set(_DELIMITERS.split(value))
+    parts -= {host for host in _URL_HOST.findall(value) if not find_tokens(host)}
     if "\n" not in value and "://" not in value:
         parts.add(value)
     return [part for part in parts if may_be_credential(part)]
@@ -137,5 +162,5 @@ def _decode_layers(text: str, depth: int = 0) -> Iterator[str]:
 
 
 def _normalize(text: str) -> str:
-    """Undo the effects of `upper` and `lower`, and the line folding of `toYaml`."""
-    return " ".join(text.lower().split())
+    """Undo `upper`, `lower` and `replace "-" ""`, and the line folding of `toYaml`."""
+    return _SEPARATORS.sub("", text.lower())

@@ -26,6 +26,7 @@ EXPRESSIONS = {
     "urlPath": 'printf "https://hooks.example.com/in/id-%s/send" (urlquery VALUE)',
     "twice": 'printf "v1|%s" VALUE | b64enc',
     "nested": 'printf "v1|%s" (VALUE | b64enc | b64enc)',
+    "replace": 'printf "v1|%s" (replace "-" "" VALUE)',
     "upper": 'printf "v1|%s" (upper VALUE)',
 }
 CANARY_SHAPES: Mapping[str, Callable[[bytes], str]] = {

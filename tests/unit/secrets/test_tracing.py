@@ -105,7 +105,7 @@ def test_a_setting_that_is_also_used_as_a_secret_is_masked(other_entry: str) -> 
     assert_absent("team-billing", str(mask(SETTING, CONFIG, other_entry)))
 
 
-@pytest.mark.parametrize("key", ["password", "stripeKey", "pager"])
+@pytest.mark.parametrize("key", ["password", "stripeKey", "bindpw", "pager"])
 def test_a_setting_with_a_secret_key_in_the_values_is_masked(key: str) -> None:
     assert_absent("team-billing", str(mask({key: "team-billing"}, CONFIG)))
 
@@ -113,3 +113,18 @@ def test_a_setting_with_a_secret_key_in_the_values_is_masked(key: str) -> None:
 @pytest.mark.parametrize("outside_git", [None, ("team-billing",)])
 def test_a_setting_that_may_not_be_in_git_is_masked(outside_git: tuple[str, ...] | None) -> None:
     assert_absent("team-billing", str(mask(SETTING, CONFIG, outside_git=outside_git)))
+
+
+def test_a_short_password_in_a_config_file_is_masked() -> None:
+    assert_absent("Tr0ub4d", str(mask({"alice": "Tr0ub4d"}, "users:\n  alice: Tr0ub4d")))
+
+
+def test_the_names_of_hosts_users_and_databases_stay_readable() -> None:
+    values = {
+        "host": "postgres-16-rw",
+        "user": "shop_app6",
+        "dbName": "orders_v6",
+        "metrics": "http://prometheus-k8s.monitoring:9090/api",
+    }
+    url = "postgres://shop_app6:x@postgres-16-rw:5432/orders_v6"
+    assert mask(values, url, f"metrics: {values['metrics']}\nretries: 3") == values
