@@ -184,6 +184,9 @@ deny contains "a key at the top" if {
 	input.dangerous # the input has no `dangerous`
 	input.kind == "Pod" # set the option `conftest`
 	input.resource_changes[index].type # set the option `conftest`
+	input.rules[index].verbs # set the option `conftest`
+	object.get(input.deployment, "kind", "") == "Pod" # `input.deployment` has no `kind`
+	input.plan.output_changes # did you mean `input.plan.proposed.output_changes`
 	input.cr.proposed.spec # `input.cr.proposed` is a list
 }
 
@@ -195,6 +198,8 @@ deny contains "in every kind of expression" if {
 	input["manifest"][_].kind == "Service" # `input.manifest[_]` is a list
 	input.agent_type.name == "helm" # `input.agent_type` is a single value
 }
+
+test_inline if deny with input as {}
 
 f(x) := "a" if x.spec else := "b" if input.resource.labels # `input.resource` has no `labels`
 """

@@ -13,6 +13,7 @@ Source: Conftest's documentation, "Evaluating Policies", "Exceptions" and "Optio
 
 import asyncio
 import json
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -41,10 +42,12 @@ RegoFiles = Mapping[str, str]
 """The text of each Rego file, by its path in the directory."""
 
 # Conftest ignores the errors of built-in functions, and policies rely on that: `to_number("100m")`.
-_DIALECTS: Final = (Dialect(is_strict=False), Dialect(is_v0=True, is_strict=False))
+_REGO_V1: Final = Dialect(is_strict=False)
+_REGO_V0: Final = Dialect(is_v0=True, is_strict=False)
 _MAX_CACHED_DIRECTORIES: Final = 100
 _MAX_ERRORS: Final = 5
 _EXCEPTION_RULE: Final = "exception"
+_NAME_IN_MESSAGE: Final = re.compile(r"[\w-]++(?>[.:][\w-]++)*+")
 _UNSUPPORTED: Final = {
     **FORBIDDEN_FUNCTIONS,
     "opa.runtime": "rules get no environment variables",
@@ -58,7 +61,7 @@ class _CompiledDirectory:
     """The modules of a directory, or else the errors, each with its file and line."""
 
     modules: Sequence[Module] = ()
-    dialect: Dialect = _DIALECTS[0]
+    dialect: Dialect = _REGO_V1
     errors: Sequence[str] = ()
 
 
@@ -101,7 +104,7 @@ class ConftestRules:
 
     async def _compile(self, sources: RegoFiles) -> _CompiledDirectory:
         failures = []
-        for dialect in _DIALECTS:
+        for dialect in (_REGO_V1, _REGO_V0):
             try:
                 modules = await self._compile_as(sources, dialect)
             except EvaluationFailed as error:
@@ -149,14 +152,17 @@ def _find_unsupported(modules: Mapping[str, Module]) -> Iterator[str]:
     if not any(module.deny_rules or module.warn_rules for module in modules.values()):
         yield "no file has a `deny`, `violation` or `warn` rule"
 
-    packages = {module.package for module in modules.values()}
+    definitions: set[RefPath] = set()
+    for module in modules.values():
+        definitions.update((*module.package, name) for name in (*module.rules, *module.functions))
+
     for path, module in modules.items():
         for reference in module.references:
-            if reason := _explain_unsupported(reference.path, packages):
+            if reason := _explain_unsupported(reference.path, definitions):
                 yield _format_error(path, RegoError(module.find_line(reference), reason))
 
 
-def _explain_unsupported(path: RefPath, packages: Iterable[RefPath]) -> str | None:
+def _explain_unsupported(path: RefPath, definitions: Iterable[RefPath]) -> str | None:
     name = ".".join(key for key in path if isinstance(key, str))
     for prefix, reason in _UNSUPPORTED.items():
         if f"{name}.".startswith(f"{prefix}."):
@@ -165,7 +171,7 @@ def _explain_unsupported(path: RefPath, packages: Iterable[RefPath]) -> str | No
     match path:
         case ("input", int() | None, "contents", *_):
             return "--combine isn't supported: to compare objects, write a native rule"
-        case ("data", *_) if not any(_may_refer_to(path, package) for package in packages):
+        case ("data", *_) if not any(_may_refer_to(path, rule) for rule in definitions):
             return (
                 f"no package in the directory defines {name}. Data files (--data) aren't "
                 "supported: define the values in a .rego file"
@@ -174,9 +180,9 @@ def _explain_unsupported(path: RefPath, packages: Iterable[RefPath]) -> str | No
             return None
 
 
-def _may_refer_to(path: RefPath, package: RefPath) -> bool:
-    """Return whether a reference can lead into a package. A variable matches any name."""
-    pairs = zip(path, package, strict=False)
+def _may_refer_to(path: RefPath, rule: RefPath) -> bool:
+    """Return whether a reference can lead to a rule. A variable matches any name."""
+    pairs = zip(path, rule, strict=False)
     return all(key == name or not isinstance(key, str) for key, name in pairs)
 
 
@@ -242,7 +248,7 @@ def _add_object_name(entry: Any, document: Any) -> Any:
     """Prefix a message that doesn't name its object. Conftest would print the file's name."""
     name = get_field(document, "metadata", "name")
     match entry:
-        case str() if name and str(name) not in entry:
+        case str() if name and str(name) not in _NAME_IN_MESSAGE.findall(entry):
             return f"{document.get('kind')}/{name}: {entry}"
         case {"msg": str() as message}:
             return {**entry, "msg": _add_object_name(message, document)}

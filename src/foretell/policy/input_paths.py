@@ -33,11 +33,12 @@ CONFTEST_HINT = "If the rule was written for Conftest, set the option `conftest`
 _TYPO_SIMILARITY = 0.75
 _CONFTEST_KEYS = frozenset(
     {
-        *("apiVersion", "kind", "metadata", "spec"),
+        *("apiVersion", "kind", "metadata", "spec", "data", "rules", "subjects", "webhooks"),
+        *("configuration", "variables"),
         *("resource_changes", "resource_drift", "output_changes", "planned_values", "prior_state"),
     }
 )
-"""Top-level keys of a Kubernetes object or a Terraform plan, which no plug-in's kind would use."""
+"""Top-level keys of a Kubernetes object or a Terraform plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +73,12 @@ def find_undefined_paths(module: Module) -> Iterator[UndefinedPath]:
 def _fits_plugin_kind(path: RefPath) -> bool:
     """Return whether a plug-in could define a path. Its kind has any name, but the usual fields."""
     example = _make_example_input()
-    if path[1] in example or path[1] in _CONFTEST_KEYS:
+    _, kind, *fields = path
+    if kind in example:
         return False
-    return len(path) == 2 or not isinstance(path[2], str) or path[2] in example[PLAN_KIND]
+    if fields and isinstance(fields[0], str):
+        return fields[0] in example[PLAN_KIND]
+    return kind not in _CONFTEST_KEYS
 
 
 def _reads_plugin_kind(path: RefPath) -> bool:
@@ -157,6 +161,8 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
     segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
     name = f"`input{''.join(segments)}`"
     valid_keys = {field for value in values if isinstance(value, dict) for field in value}
+    if parent == ("input", PLAN_KIND) and key in _CONFTEST_KEYS:
+        return f"{name} has no `{key}`: did you mean `input.plan.proposed.{key}`?"
     if valid_keys:
         return f"{name} has no `{key}`: {suggest(key, sorted(valid_keys))}"
     if any(isinstance(value, list) for value in values):

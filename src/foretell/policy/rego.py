@@ -51,6 +51,7 @@ class Module:
     text: str
     package: tuple[str, ...]
     rules: Sequence[str]
+    functions: Sequence[str]
     references: Sequence[Reference]
     replaces_input: bool
 
@@ -117,13 +118,15 @@ def read_module(tree: Mapping[str, Any], text: str) -> Module:
         bindings[entry.get("alias") or str(path[-1])] = path
         references.append(Reference(path, path, 1))
     references += _read_references(rules, bindings)
-    heads = (rule["head"] for rule in rules)
+    policy_rules = [rule for rule in rules if not rule["head"].get("name", "").startswith("test_")]
+    heads = [rule["head"] for rule in rules]
     return Module(
         text=text,
         package=tuple(part["value"] for part in tree["package"]["path"]),
         rules=list(dict.fromkeys(head["ref"][0]["value"] for head in heads if "args" not in head)),
+        functions=[head["ref"][0]["value"] for head in heads if "args" in head],
         references=references,
-        replaces_input=_replaces_input(rules),
+        replaces_input=_replaces_input(policy_rules),
     )
 
 
@@ -137,8 +140,20 @@ def _read_references(node: Any, bindings: Mapping[str, RefPath]) -> Iterator[Ref
     elif isinstance(node, dict):
         if node.get("type") == "ref" and (path := _read_path(node)):
             yield _expand_variable(path, bindings)
+        if path := _read_object_get(node.get("terms") or node.get("value")):
+            yield replace(_expand_variable(path, bindings), literal_path=path[:-1])
         for value in node.values():
             yield from _read_references(value, bindings)
+
+
+def _read_object_get(call: Any) -> RefPath:
+    """Return the path `a.b.key` for the call `object.get(a.b, "key", …)`, and otherwise ()."""
+    match call:
+        case [function, parent, {"type": "string", "value": key}, _]:
+            path = _read_path(parent)
+            return (*path, key) if path and _read_path(function) == ("object", "get") else ()
+        case _:
+            return ()
 
 
 def _read_body(node: Mapping[str, Any], bindings: Mapping[str, RefPath]) -> Iterator[Reference]:

@@ -112,6 +112,8 @@ async def test_the_messages_equal_those_of_conftest(
         ('deny[m] { m := parse_config_file("a") }', "Conftest's own functions aren't supported"),
         ("deny[m] { typo(m) }", "team/a.rego, line 2: undefined function typo"),
         ("deny contains m if typo(m)", "team/a.rego, line 2: undefined function typo"),
+        ("deny contains data.main.banned", "no package in the directory defines data.main.banned"),
+        ('deny contains "x" if object.get(input, "stringData", false)', "stringData isn't"),
         ("allow := true", "no file has a `deny`"),
     ],
 )

@@ -92,16 +92,18 @@ def read_conftest_directory(
     if isinstance(option, str):
         directory = _resolve(inventory_file, option)
         paths = [path for path in files.list_paths(directory) if path.endswith(".rego")]
-        option = {posixpath.relpath(path, directory): files.read(path) for path in paths}
+        texts = {posixpath.relpath(path, directory): files.read(path) for path in paths}
+    else:
+        texts = dict(option)
 
-    sources = {path: text for path, text in sorted(option.items()) if not _is_test(path, text)}
+    sources = {path: text for path, text in sorted(texts.items()) if not _is_test(path, text)}
     if not sources:
         raise InvalidRequest("found no policies; expected a directory with .rego files")
     return sources
 
 
 def _is_test(path: str, text: str) -> bool:
-    """Return whether a file has only tests. `load_test.rego` may be a policy about load tests."""
+    """Return whether a file is named like a test, and has no `deny` or `warn` rule of its own."""
     return path.endswith("_test.rego") and not _POLICY_RULE.search(text)
 
 
