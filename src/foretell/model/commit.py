@@ -244,5 +244,4 @@ class CommitReport:
 
 def describe_failure(report: PlanReport) -> str:
     """Return why a plan failed, as `REASON: MESSAGE`. The text isn't escaped for Markdown."""
-    reason = report.reason or "internal"
-    return f"{reason}: {report.message}" if report.message else f"{reason}"
+    return ": ".join(filter(None, (report.reason, report.message))) or "internal"

@@ -97,7 +97,8 @@ class Review:
         code = await asyncio.to_thread(run, ["plan", "--comment", "--no-validate", "-o", "json"])
         output = self.shop.capsys.readouterr()
         assert_absent("canary", "".join(output) + str([call.body for call in self.github.calls]))
-        risk = str(json.loads(output.out)["risk"])
+        document = json.loads(output.out)
+        risk = str((document[0] if isinstance(document, list) else document)["risk"])
         assert bool(code) == (risk == "blocked")
         return risk
 
@@ -249,3 +250,11 @@ async def test_retargeting_voids_an_override(review: Review) -> None:
     write_event(event, review.pull.sha)
     assert await review.plan() == "blocked"
     assert [offer.reactions for offer in review.offers] == [[]]
+
+
+async def test_an_override_cannot_merge_a_broken_rule(review: Review) -> None:
+    review.push({"inventory.yaml": POLICY.replace('"it is frozen"', "input.kind")})
+
+    assert (await review.plan(), review.offers) == ("blocked", [])
+    assert "the rules of this pull request are invalid" in review.report
+    assert "volumeClaimTemplates" in review.report

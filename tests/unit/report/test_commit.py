@@ -167,7 +167,7 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
         "api can't be rendered on api0 (and 2 other problems)",
     ]
     comment = format_commit_comment(report)
-    texts = ("Namespace `data`", "**Error** on api", "dns: internal: bad selector")
+    texts = ("Namespace `data`", "**Error** on api", "dns: bad selector")
     assert all(text in comment.partition("[!WARNING]")[0] for text in texts)
     assert "**Scales to 0** on web0: Deployment `a` and Deployment `b`" in comment
     assert (report.conclusion, report.choose_exit_code()) == (Conclusion.FAILURE, 1)

@@ -56,12 +56,13 @@ async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallbac
             raise
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
-        return _make_failed_report(job, message, PlanReason.INTERNAL)
+        failed = _make_failed_plan(job, message, PlanReason.INTERNAL)
+        return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED)
 
 
-def _make_failed_report(job: CiJob, message: str, reason: PlanReason | None = None) -> CommitReport:
+def _make_failed_plan(job: CiJob, message: str, reason: PlanReason | None = None) -> PlanReport:
     now = SystemClock().now()
-    plan = PlanReport(
+    return PlanReport(
         id=PlanId(new_id()),
         workspace="",
         deployment_id="",
@@ -74,7 +75,6 @@ def _make_failed_report(job: CiJob, message: str, reason: PlanReason | None = No
         reason=reason,
         message=message,
     )
-    return CommitReport(plan.tag, (plan,), risk=Risk.BLOCKED)
 
 
 def find_folder_for_terraform_plans() -> Path | None:
@@ -137,26 +137,31 @@ async def plan_job(
             raise make_missing_inventory_error(options.inventory)
     options = replace(options, pull_request=job.ref, tag=options.tag or head.revision)
     report = await plan_change(change, options, progress, settings, isolation=sandbox)
+
+    if not options.only_agent and (error := await _validate_rules(change.head_policies, settings)):
+        plans = (*report.plans, _make_failed_plan(job, error))
+        report = replace(report, plans=plans, risk=Risk.BLOCKED)
+
     if report.risk is Risk.BLOCKED:
         from foretell.merges.overrides import digest_change  # slow to import
 
         report = replace(report, change_digest=digest_change(changes, job.ref.sha))
-    elif change.head_policies and not options.only_agent:
-        try:
-            await _validate_rules(change.head_policies, settings)
-        except InvalidRequest as error:
-            problems = "; ".join(map(str, error.problems))
-            message = f"the rules of this pull request are invalid: {problems}"
-            return _make_failed_report(job, message)
     return replace(report, base=base.revision, files_url=job.files_url, approvers=change.approvers)
 
 
-async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> None:
-    """Raise InvalidRequest for a broken rule, which would block all changes once it's merged."""
+async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> str | None:
+    """Return an error if a rule is broken. Once merged, it would block every change."""
+    if not policies:
+        return None
+
     from foretell.policy.opa import Opa  # slow to import
 
     opa = Opa(Programs(settings), has_plugins=has_plugin_agents())
-    await opa.check([rule for policy in policies for rule in list_rules(policy)])
+    try:
+        await opa.check([rule for policy in policies for rule in list_rules(policy)])
+    except InvalidRequest as error:
+        return f"the rules of this pull request are invalid: {'; '.join(map(str, error.problems))}"
+    return None
 
 
 async def _find_revisions(
