@@ -797,3 +797,25 @@ async def test_a_password_that_a_template_renders_without_quotes_is_masked(
     )
     config = {"chart": "charts/web", "values": {"password": password}}
     assert_absent("Winter2024", repr(await run_plan(tools, source=charts.commit(), config=config)))
+
+
+@HELM_4_ONLY
+async def test_values_from_a_servers_inventory_are_masked_inside_a_secret(
+    tools: AgentTools, charts: Charts
+) -> None:
+    entries = (
+        "config: {{ toYaml .Values.config | quote }}, "
+        'line: {{ printf "v1|%s" .Values.extra | quote }}'
+    )
+    secret = SECRET.replace("password: {{ .Values.password | quote }}", entries)
+    charts.write("charts/web/templates/secret.yaml", secret)
+    charts.write("charts/web/values.yaml", "replicas: 1\nconfig: {receiver: team-billing}\n")
+    source = charts.commit()
+    values = {"extra": "canary-2024-plum", "config": {"sender": "canary-plain"}}
+
+    done = await run_plan(
+        tools, source=source, current=source, config={"chart": "charts/web", "values": values}
+    )
+
+    assert "team-billing" in done.results[-1].proposed
+    assert_absent("canary-", repr(done))
