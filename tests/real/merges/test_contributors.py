@@ -8,6 +8,7 @@ import pytest
 
 from foretell.forges.gitea.ci import open_repository
 from foretell.merges.contributors import find_contributors
+from foretell.merges.protection import list_commits_before_merge
 from foretell.system.settings import Settings
 from tests.real.gitea_server import OWNER, REVIEWER, Gitea, GiteaRepository, wait_for_next_second
 
@@ -65,3 +66,27 @@ async def test_only_work_of_their_own_disqualifies_a_reviewer(
     assert REVIEWER in {commit.committer for commit in commits}
     expected = {OWNER} if action.startswith("update") else {OWNER, REVIEWER}
     assert await find_contributors(commits, job.checkout) == expected
+
+
+@pytest.mark.parametrize("style", ["merge", "squash", "rebase", "fast-forward-only"])
+async def test_no_merge_style_hides_a_contributor_or_the_previous_tip(
+    gitea: Gitea, tmp_path: Path, style: str
+) -> None:
+    repository = gitea.create_repository(tmp_path, {})
+    gitea.call("PATCH", repository.path, has_pull_requests=True, allow_fast_forward_only_merge=True)
+    previous_tip = repository.git("rev-parse", "main")
+    repository.push("feature", {"first.tf": LINES})
+    commit(repository, "--amend", "--reset-author")
+    pull = repository.open_pull_request({"second.tf": LINES})
+    job = repository.take_job()
+    pull.wait_until_mergeable()
+
+    gitea.call("POST", f"{repository.path}/pulls/1/merge", Do=style, delete_branch_after_merge=True)
+
+    job.check_out("0")
+    variables = job.variables | {"GITHUB_TOKEN": job.context["token"]}
+    async with open_repository(Settings(), variables) as client:
+        (merged,) = await client.history.list_merged("main")
+        commits = await client.history.list_commits(merged.number)
+    assert await find_contributors(commits, job.checkout) == {OWNER, REVIEWER}
+    assert previous_tip in await list_commits_before_merge(merged, commits, [merged], job.checkout)
