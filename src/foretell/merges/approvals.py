@@ -386,7 +386,10 @@ def _evaluate_reviews(
     posted_at = max(comment.created_at for _, comment in discussion.plans)
 
     reviewers = []
-    objection = "no other person with write access and no commits in the pull request approved it"
+    objection = (
+        "no other person with write access approved the pull request "
+        "(people with commits in it don't count)"
+    )
     for review in list_standing_reviews(reviews, ReviewState.APPROVED):
         if review.author not in eligible:
             continue

@@ -410,7 +410,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
         assert sum("reacts to this" in note["body"] for note in fake.notes.values()) == 1
         fake.reviewer_states.clear()
         fake.head_author = "kim"
-        assert "no commits in the pull request" in shop.run(command, 2)
+        assert "people with commits in it" in shop.run(command, 2)
         fake.head_author = "octocat"
         os.mkfifo(fifo)
         with subprocess.Popen([FORETELL, *command.split()], stderr=subprocess.PIPE) as job:
