@@ -31,13 +31,17 @@ from foretell.text.diff.fields import FieldAction, FieldChange
 CONFTEST_HINT = "If the rule was written for Conftest, set the option `conftest` to its directory"
 
 _TYPO_SIMILARITY = 0.75
-_CONFTEST_KEYS = frozenset(
-    {
-        *("apiVersion", "kind", "metadata", "spec", "data", "rules", "subjects", "webhooks"),
-        *("configuration", "variables"),
-        *("resource_changes", "resource_drift", "output_changes", "planned_values", "prior_state"),
-    }
+_OBJECT_KEYS = ("apiVersion", "kind", "metadata", "spec", "data", "rules", "subjects", "webhooks")
+_PLAN_KEYS = (
+    "configuration",
+    "output_changes",
+    "planned_values",
+    "prior_state",
+    "resource_changes",
+    "resource_drift",
+    "variables",
 )
+_CONFTEST_KEYS = (*_OBJECT_KEYS, *_PLAN_KEYS)
 """Top-level keys of a Kubernetes object or a Terraform plan."""
 
 
@@ -161,7 +165,7 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
     segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
     name = f"`input{''.join(segments)}`"
     valid_keys = {field for value in values if isinstance(value, dict) for field in value}
-    if parent == ("input", PLAN_KIND) and key in _CONFTEST_KEYS:
+    if parent == ("input", PLAN_KIND) and key in _PLAN_KEYS:
         return f"{name} has no `{key}`: did you mean `input.plan.proposed.{key}`?"
     if valid_keys:
         return f"{name} has no `{key}`: {suggest(key, sorted(valid_keys))}"
