@@ -312,8 +312,11 @@ def count_denials(verdict: Verdict) -> int:
 
 
 def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
-    """Return a selector for the changed targets of a plan, or None if it would be too long."""
-    selector = build_selector(targets, lambda rollup: bool(rollup.has_changes))
+    """Return a selector for the targets to deploy, or None if it would be too long.
+
+    It omits only the targets that are proven unchanged.
+    """
+    selector = build_selector(targets, lambda rollup: rollup.has_changes is not False)
     return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
 
 

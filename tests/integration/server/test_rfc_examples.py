@@ -162,6 +162,7 @@ async def test_github_actions_has_5_unsupported_targets(database: str, tmp_path:
     assert plan["status"] == "completed"
     expected = {"total": 5, "changed": 0, "unchanged": 0, "errored": 0, "unsupported": 5}
     assert plan["summary"].items() >= expected.items()
+    assert plan["summary"]["suggestedTargetSelector"] == 'environment.name == "production"'
     for target in plan["targets"]:
         assert (target["status"], target["hasChanges"], target["diff"]) == (
             "unsupported",

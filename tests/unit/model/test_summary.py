@@ -378,7 +378,7 @@ def select_target_ids(selector: str, targets: Sequence[TargetState]) -> set[str]
 
 
 @given(seeds)
-def test_the_suggested_selector_matches_exactly_the_affected_targets(
+def test_the_suggested_selector_omits_only_targets_that_are_proven_unchanged(
     seed: int,
 ) -> None:
     targets = RandomValues(
@@ -388,7 +388,7 @@ def test_the_suggested_selector_matches_exactly_the_affected_targets(
     selector = suggest_selector(rows)
     assert selector is not None
     assert select_target_ids(selector, targets) == {
-        row.target.id for row in rows if row.has_changes
+        row.target.id for row in rows if row.has_changes is not False
     }
 
 
