@@ -121,6 +121,15 @@ async def test_an_inventory_says_what_it_takes_away(server: LiveServer) -> None:
     assert "acme/shop too, so neither plans its pull requests" in warning["message"]
 
 
+async def test_renaming_a_deployment_warns_of_its_recorded_versions(server: LiveServer) -> None:
+    inventory = make_shop()
+    inventory["deployments"][0] |= {"name": "storefront", "slug": "storefront"}
+
+    (warning,) = (await server.apply("shop", json.dumps(inventory))).json()["warnings"]
+
+    assert "deleting web also deletes 1 deployed version" in warning["message"]
+
+
 async def test_a_check_links_to_its_page_which_says_when_it_expired(
     server: LiveServer, database: str
 ) -> None:

@@ -293,7 +293,7 @@ class InventoryTx(Protocol):
         """Return what is deployed, without its config and variables."""
 
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
-        """Count the recorded versions of each of these environments and resources that has any."""
+        """Count the recorded versions by deployment, environment or resource id. Omits zeros."""
 
     async def record_deployed(
         self,

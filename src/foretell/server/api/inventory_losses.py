@@ -13,9 +13,9 @@ from foretell.text.wording import pluralize
 
 
 async def find_lost_versions(tx: Tx, old: Inventory, new: Inventory) -> list[Problem]:
-    """Return a warning for each deleted environment or resource that has deployed versions."""
+    """Return a warning for each deleted inventory item that has recorded versions."""
     warnings = []
-    for kind in (InventoryKind.ENVIRONMENT, InventoryKind.RESOURCE):
+    for kind in (InventoryKind.DEPLOYMENT, InventoryKind.ENVIRONMENT, InventoryKind.RESOURCE):
         kept = index_items(new, kind)
         deleted = {
             str(item.id): ref for ref, item in index_items(old, kind).items() if ref not in kept

@@ -107,6 +107,6 @@ SELECT environment_id, resource_id, body #>> '{version,tag}' AS tag, recorded_at
 FROM deployed WHERE deployment_id = %(deployment_id)s
 
 -- name: count_recorded_versions
-SELECT id, count(*) FROM deployed, unnest(ARRAY[environment_id, resource_id]) AS id
+SELECT id, count(*) FROM deployed, unnest(ARRAY[deployment_id, environment_id, resource_id]) AS id
 WHERE id IN (SELECT unnest(%(ids)s::uuid[]))
 GROUP BY id
