@@ -163,8 +163,10 @@ def migrate(
         raise InvalidRequest(
             "set FORETELL_DATABASE_URL. An embedded database is migrated when the server starts"
         )
-    run_migrations(settings.database_url.get_secret_value())
-    typer.echo("the database is up to date")
+    if revision := run_migrations(settings.database_url.get_secret_value()):
+        typer.echo(f"migrated the database to the schema {revision}")
+    else:
+        typer.echo("the database is already up to date")
 
 
 def _confirm_new_key(settings: Settings) -> None:

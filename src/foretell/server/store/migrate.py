@@ -21,8 +21,10 @@ ADVISORY_LOCK_KEY = 0x666F726574656C6C
 """Key of the advisory lock for migrations: "foretell" as a number."""
 
 
-def migrate(dsn: str, revision: str = "head") -> None:
+def migrate(dsn: str, revision: str = "head") -> str | None:
     """Apply the migrations up to `revision`. Safe to run repeatedly and concurrently.
+
+    Returns the new schema's revision, or None if the database already had it.
 
     `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, or if a newer
     version has migrated the database. Raises Unavailable if the server can't be reached.
@@ -38,17 +40,24 @@ def migrate(dsn: str, revision: str = "head") -> None:
             config = Config()
             config.set_main_option("script_location", "foretell.server.store:migrations")
             config.attributes["connection"] = connection
-            _reject_unknown_schema(connection, config)
+
+            old_revision = _read_revision(connection)
+            _reject_unknown_schema(old_revision, config)
             command.upgrade(config, revision)
+            new_revision = _read_revision(connection)
     except OperationalError as error:
         reason = " ".join(str(error.orig).split())
         raise Unavailable(f"cannot migrate the database: {reason}") from error
     finally:
         engine.dispose()
+    return None if new_revision == old_revision else new_revision
 
 
-def _reject_unknown_schema(connection: sqlalchemy.Connection, config: Config) -> None:
-    current = MigrationContext.configure(connection).get_current_revision()
+def _read_revision(connection: sqlalchemy.Connection) -> str | None:
+    return MigrationContext.configure(connection).get_current_revision()
+
+
+def _reject_unknown_schema(current: str | None, config: Config) -> None:
     known = [script.revision for script in ScriptDirectory.from_config(config).walk_revisions()]
     if current and current not in known:
         raise InvalidRequest(

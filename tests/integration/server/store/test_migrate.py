@@ -6,6 +6,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 
+from foretell.cli.app import run
 from foretell.errors import Unavailable
 from foretell.server.store.migrate import migrate, migrate_async
 
@@ -80,3 +81,13 @@ def test_an_old_result_without_a_kind_has_an_empty_one(new_database: str) -> Non
 def test_a_missing_server_is_unavailable() -> None:
     with pytest.raises(Unavailable, match="cannot migrate the database"):
         migrate(f"postgresql://nobody@/none?host=/nowhere-{uuid4()}")
+
+
+def test_the_command_reports_whether_it_migrated(empty_database: str, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("FORETELL_DATABASE_URL", empty_database)
+
+    assert run(["migrate"]) == 0
+    assert "migrated the database to the schema 0" in capsys.readouterr().out
+
+    assert run(["migrate"]) == 0
+    assert "already up to date" in capsys.readouterr().out
