@@ -22,6 +22,8 @@ CHECKSUMS = Path(__file__).with_name("migrations.sha256")
 OLD_ROWS = Path(__file__).with_name("old_rows.sql").read_text()
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
 NEWEST, *EARLIER = (script.revision for script in ScriptDirectory(MIGRATIONS).walk_revisions())
+LAST_INCOMPATIBLE = "0004_evidence_and_rounds"
+"""This migration drops columns. The Kubernetes guide describes how to upgrade past it."""
 WEB = "/v1/workspaces/shop/deployments/web"
 UNDO_EDITS = (
     "ALTER TABLE deployment_plan_target_result DROP doubts",
@@ -51,6 +53,10 @@ COLUMNS = """
 SELECT table_name || '.' || column_name
 FROM information_schema.columns JOIN information_schema.tables USING (table_schema, table_name)
 WHERE table_schema = 'public' AND table_type = 'BASE TABLE'
+"""
+COLUMN_TYPES = """
+SELECT table_name, column_name, data_type, is_nullable = 'NO' AND column_default IS NULL
+FROM information_schema.columns WHERE table_schema = 'public'
 """
 
 
@@ -83,6 +89,22 @@ async def test_an_upgraded_database_keeps_its_plans_and_makes_new_ones(
         assert "eu-1" in await server.read_page(f"/w/shop/web/plans/{old['id']}")
         (target,) = (await server.plan(WEB, {"tag": "v3"}))["targets"]
         assert "-version: v1\n+version: v3" in target["diff"]["raw"]
+
+
+def test_old_workers_can_use_a_newer_schema(new_database: str) -> None:
+    """During a rolling update, old pods keep running after the first new pod has migrated."""
+    execute(new_database, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    migrate(new_database, LAST_INCOMPATIBLE)
+
+    for revision in sorted(name for name in (*EARLIER, NEWEST) if name > LAST_INCOMPATIBLE):
+        old_columns = set(execute(new_database, COLUMN_TYPES))
+        migrate(new_database, revision)
+        new_columns = set(execute(new_database, COLUMN_TYPES))
+
+        assert not old_columns - new_columns, f"{revision} drops or changes a column"
+        old_tables = {table for table, *_ in old_columns}
+        for table, column, _, is_required in new_columns - old_columns:
+            assert not (is_required and table in old_tables), f"{table}.{column} needs a default"
 
 
 async def test_a_server_is_not_ready_with_another_schema(new_database: str, tmp_path: Path) -> None:
