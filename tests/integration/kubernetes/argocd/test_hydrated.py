@@ -60,7 +60,7 @@ async def test_a_commit_to_the_hydrated_branch_is_planned(harness: ArgoCdHarness
     outcome = await harness.plan(make_hydrated_application(), revision=commit)
     (change,) = get_manifest(outcome).resources
     assert "+  color: red" in change.diff
-    assert f"at the synced revision {harness.repository.resolve(BRANCH)}" in outcome.message
+    assert outcome.compared.current_commit == harness.repository.resolve(BRANCH)
 
 
 async def test_a_hydrated_application_is_compared_with_one_without_a_hydrator(

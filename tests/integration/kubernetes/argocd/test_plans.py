@@ -45,12 +45,13 @@ def secret(**content: str) -> dict[str, Any]:
     }
 
 
-async def test_the_message_says_which_revisions_are_compared(harness: ArgoCdHarness) -> None:
+async def test_the_compared_revisions_are_data_and_not_notes(harness: ArgoCdHarness) -> None:
     template = await deploy(harness, chart())
     outcome = await harness.plan(template)
     assert set(index_by_kind(outcome)) == {"manifest", "cr"}
     synced = harness.repository.resolve("main")
-    assert outcome.message == f"current side: at the synced revision {synced}\nproposed side: head"
+    assert outcome.compared.current_commit == synced
+    assert outcome.message == ""
     assert "targetRevision: head" in index_by_kind(outcome)["cr"].proposed
     assert [phase.name for phase in outcome.phases] == ["lookup", "render", "compare"]
 
@@ -60,7 +61,7 @@ async def test_an_unsynced_application_is_compared_at_its_target_revision(
 ) -> None:
     template = await deploy(harness, chart(), synced=False)
     outcome = await harness.plan(template)
-    assert "current side: at the target revision main, since it is not synced" in outcome.message
+    assert "isn't synced, so it's compared at its target revision main" in outcome.message
     manifest_requests = [
         request for request in harness.argocd.requests if request.path.endswith("/web/manifests")
     ]
@@ -73,7 +74,7 @@ async def test_an_application_edited_since_its_sync_counts_as_unsynced(
     template = await deploy(harness, chart())
     harness.argocd.applications["web"]["spec"]["source"] = make_source(revision="head")
     outcome = await harness.plan(template)
-    assert "since it is not synced" in outcome.message
+    assert "isn't synced" in outcome.message
     assert get_manifest(outcome).has_changes is False
 
 

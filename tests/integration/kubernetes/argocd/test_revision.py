@@ -53,7 +53,7 @@ async def test_an_application_that_follows_a_branch_is_rendered_at_the_commit(
     await harness.argocd.deploy(template)
     outcome = await harness.plan(template, revision=HEAD)
     assert list_changed_to_red(outcome) == ["a"]
-    assert outcome.message.endswith("proposed side: head")
+    assert outcome.message == ""
 
 
 async def test_a_source_of_another_repository_keeps_its_revision(harness: ArgoCdHarness) -> None:
@@ -127,9 +127,7 @@ async def test_a_plan_without_a_commit_says_so(harness: ArgoCdHarness) -> None:
     template = make_application("web", make_source("a"))
     await harness.argocd.deploy(template)
     outcome = await harness.plan(template)
-    assert outcome.message.endswith(
-        "proposed side: main (latest commit, because the plan specifies none)"
-    )
+    assert outcome.message.endswith("specifies no commit, so it uses the latest one of main")
 
 
 @pytest.mark.parametrize("use_existing_application", [True, False])

@@ -23,10 +23,10 @@ from foretell.kubernetes.argocd.server.query import (
     ApplicationRef,
     ApplicationTarget,
     ManifestQuery,
-    describe_current_side,
-    describe_proposed_side,
     find_target,
     list_compared_revisions,
+    list_current_notes,
+    list_proposed_notes,
     make_current_query,
     make_proposed_query,
 )
@@ -107,8 +107,7 @@ class ApplicationPlanner:
         before, after = _add_owners(target, before, after)
         done = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
-        proposed_notes = describe_proposed_side(target, proposed, revision)
-        notes = (describe_current_side(target), *proposed_notes, *done.notes)
+        notes = (*list_current_notes(target), *list_proposed_notes(target, proposed), *done.notes)
         compared = list_compared_revisions(target, before.revision if before else "", revision)
         return replace(done, notes=notes, phases=phases.list_phases(), compared=compared)
 

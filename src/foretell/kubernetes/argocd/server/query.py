@@ -35,6 +35,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
 from foretell.model.revision import Baseline, ComparedRevisions, is_commit_id, is_same_commit
+from foretell.text.wording import abbreviate_hashes
 
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 
@@ -330,26 +331,24 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
     )
 
 
-def describe_current_side(target: ApplicationTarget) -> str:
-    """Describe which state of the live Application is compared.
+def list_current_notes(target: ApplicationTarget) -> list[str]:
+    """Return a note if the live Application is missing, not synced or renamed.
 
-    The text names the Application only if it's new or renamed, so that reports can merge the
-    messages of many targets.
+    Notes avoid the Application's name where possible, so that reports can merge equal ones.
     """
-    live_app, name = target.live_app, target.desired.name
+    live_app = target.live_app
     if live_app is None:
-        return f"there is no Application {name} yet: all objects are new"
-    sources, revisions = live_app.spec.sources, _list_synced_revisions(live_app)
-    plural = "s" if len(sources) > 1 else ""
-    if revisions is not None:
-        state = f"current side: at the synced revision{plural} {', '.join(revisions)}"
-    else:
-        target_revision = join_target_revisions(sources)
-        state = f"current side: at the target revision{plural} {target_revision}, "
-        state += "since it is not synced"
+        return [f"there is no Application {target.desired.name} yet: all objects are new"]
+
+    notes = []
+    if _list_synced_revisions(live_app) is None:
+        revision = abbreviate_hashes(join_target_revisions(live_app.spec.sources))
+        notes.append(
+            f"the Application isn't synced, so it's compared at its target revision {revision}"
+        )
     if target.is_renamed:
-        state += f"; the Application is renamed from {live_app.name} to {name}"
-    return state
+        notes.append(f"the Application is renamed from {live_app.name} to {target.desired.name}")
+    return notes
 
 
 def list_compared_revisions(
@@ -471,18 +470,18 @@ def _has_image_updater_file(live_app: Application | None) -> bool:
     return annotations.get(_WRITE_BACK_ANNOTATION, "").startswith("git")
 
 
-def describe_proposed_side(
-    target: ApplicationTarget, query: ManifestQuery | None, revision: str
-) -> list[str]:
-    """Return notes about the rendered revisions, and about changes that may not be real.
-
-    `revision` is the rendered commit, "" if the server didn't report it.
-    """
+def list_proposed_notes(target: ApplicationTarget, query: ManifestQuery | None) -> list[str]:
+    """Return notes about an implicit revision, and about changes that may not be real."""
     if query is None:
         return []
-    suffix = " (latest commit, because the plan specifies none)" if _follows_branch(target) else ""
-    notes = [f"proposed side: {revision or join_target_revisions(target.desired.sources)}{suffix}"]
-    live_app, is_temporary = target.live_app, isinstance(query.application, TemporaryApplication)
+
+    notes = []
+    if _follows_branch(target):
+        branch = join_target_revisions(target.desired.sources)
+        notes.append(f"the plan specifies no commit, so it uses the latest one of {branch}")
+
+    live_app = target.live_app
+    is_temporary = isinstance(query.application, TemporaryApplication)
     if live_app is not None and is_temporary and _has_image_updater_file(live_app):
         notes.append(
             f".argocd-source-{live_app.name}.yaml is not read for the proposed side: images that "
