@@ -329,8 +329,12 @@ def _take_fitting_paragraphs(paragraphs: Sequence[str], budget: int) -> Iterator
         yield paragraph
 
 
+def _has_counted_diff(result: ResultState) -> bool:
+    return bool(result.diff) and not result.is_only_information
+
+
 def _format_result_heading(result: ResultState) -> str:
-    counts = f" +{result.additions} -{result.deletions}" if result.diff else ""
+    counts = f" +{result.additions} -{result.deletions}" if _has_counted_diff(result) else ""
     return f"**{escape_inline(result.kind or 'Manifest')}**{counts}"
 
 
@@ -347,7 +351,7 @@ def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _format_result_heading(result)
     body_budget = budget - len(heading) - len("\n\n")
-    diff = _join_object_diffs(result, body_budget)
+    diff = _join_object_diffs(result, body_budget) if _has_counted_diff(result) else None
     body = format_truncated_diff(diff, body_budget) if diff else _explain_missing_diff(result)
     return f"{heading}\n\n{body}" if body and len(body) <= body_budget else ""
 

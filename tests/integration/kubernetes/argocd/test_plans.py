@@ -679,3 +679,17 @@ async def test_an_error_has_no_password_of_the_application(harness: ArgoCdHarnes
     harness.argocd.faults.refuse("POST", code=3, message="bad value canary-71", times=None)
     with pytest.raises(AgentRejected, match=r"bad value \*\*\*"):
         await harness.plan(template)
+
+
+async def test_the_planned_revision_does_not_count_as_a_change(harness: ArgoCdHarness) -> None:
+    template = await deploy(harness, chart())
+
+    manifest, application = (await harness.plan(template)).results
+    assert manifest.has_changes
+    assert application.has_changes is False
+    assert "targetRevision: head" in application.proposed
+
+    template["spec"]["revisionHistoryLimit"] = 3
+    _, application = (await harness.plan(template)).results
+    (change,) = application.resources
+    assert [field.path for field in change.fields] == ["spec.revisionHistoryLimit"]

@@ -12,9 +12,11 @@ from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
 from foretell.model.context import Version
 from foretell.model.digest import derive_key_with_id, digest_with_key
+from foretell.model.impact import assess_change
 from foretell.model.result import Action, Kind, KindResult
 from foretell.model.revision import COMMIT_KEYS
 from foretell.secrets.masking import Secrets
+from foretell.text.diff.fields import FieldChange
 
 CR = Kind("cr")
 
@@ -54,25 +56,33 @@ async def diff_applications(
 
 
 def discount_planned_revision(result: KindResult, version: Version) -> KindResult:
-    """Return `result` without changes if the Application only gets the version as its revision.
+    """Stop counting a `targetRevision` that only changes to the planned version.
 
-    Every plan has that difference (RFC 0004, "ArgoCD"). Call this only if the manifests are proven
-    equal. The diff and both sides stay, for people and rules to read.
+    Every plan has that difference (RFC 0004, "ArgoCD"), and the manifests show its effect. Other
+    changes of the Application still count. The diff and both sides stay, for people and rules.
     """
     if len(result.resources) != 1 or not result.has_changes:
         return result
     (change,) = result.resources
-    if change.action is not Action.MODIFY or change.is_suppressed or not change.fields:
+    if change.action is not Action.MODIFY or change.is_suppressed:
         return result
-    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
-    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
-    for field in change.fields:
-        if not (_TARGET_REVISION.fullmatch(field.path) and field.new in revisions):
-            return result
+
+    others = tuple(field for field in change.fields if not _is_planned_revision(field, version))
+    if others == change.fields:
+        return result
+    if others:
+        return replace(result, resources=(assess_change(replace(change, fields=others)),))
+
     unmasked = result.unmasked and replace(result.unmasked, changes=())
     return replace(
         result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
     )
+
+
+def _is_planned_revision(field: FieldChange, version: Version) -> bool:
+    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
+    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
+    return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
 
 
 def _make_document(application: Application) -> JsonMap:

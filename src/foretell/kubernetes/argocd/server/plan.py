@@ -200,9 +200,9 @@ class ApplicationPlanner:
             and not has_cascade_finalizer(live_app.metadata.finalizers)
         ):
             notes.append("deleting this Application leaves its objects in the cluster")
-        application = application_diff.result
-        if result.has_changes is False:
-            application = discount_planned_revision(application, target.context.side.version)
+        application = discount_planned_revision(
+            application_diff.result, target.context.side.version
+        )
         doubts = (*manifest_diff.doubts, *application_diff.doubts)
         return Done((result, application), notes=tuple(notes), doubts=doubts)
 
