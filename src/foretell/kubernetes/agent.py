@@ -16,7 +16,7 @@ from typing import Any, Generic, TypeVar
 from pydantic import BaseModel
 
 from foretell.engine.agent.config import ConfigReader
-from foretell.engine.agent.errors import limit_local_attempts, mask_errors, reject_unreachable_hosts
+from foretell.engine.agent.errors import limit_attempts, mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest
@@ -487,7 +487,7 @@ class KubernetesAgent(Agent, Generic[C]):
         """Render and compare both sides in one call."""
         is_local = self.tools.settings.is_local
         with (
-            limit_local_attempts(context.attempt, is_local=is_local),
+            limit_attempts(context.attempt, is_local=is_local),
             reject_unreachable_hosts(is_local),
         ):
             with mask_errors():

@@ -52,13 +52,12 @@ def strip_positions(message: str) -> str:
     return _POSITION.sub("", message)
 
 
-def describe_fetch_error(error: AgentError, name: str, *, is_local: bool) -> str:
-    """Return why the source `name` is missing. A server reraises a temporary error, to retry.
+def describe_fetch_error(error: AgentError, name: str) -> str:
+    """Return why the source `name` is missing.
 
-    A missing version and a failure of the machine are reraised too: they're errors, not unknown.
+    A missing version and a failure of the machine are reraised: they're errors, not unknown.
     """
-    is_retried = isinstance(error, AgentUnavailable) and not is_local
-    if is_retried or isinstance(error, VersionNotFound | MachineFailure):
+    if isinstance(error, VersionNotFound | MachineFailure):
         raise error
     message = error.message.partition("\n")[0]
     if isinstance(error, AgentUnavailable):

@@ -1,6 +1,6 @@
 """Objects of the stand-in's state."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -11,7 +11,12 @@ Permissions = Mapping[str, str]
 
 @dataclass(slots=True)
 class Repo:
-    """A repository. `permissions` are those of its collaborators by login."""
+    """A repository.
+
+    Attributes:
+        permissions: The role of each collaborator, by login.
+        git: Runs git in a real repository, for the routes that need history.
+    """
 
     id: int
     owner: str
@@ -20,6 +25,7 @@ class Repo:
     permissions: dict[str, str] = field(default_factory=dict)
     fork_of: str = ""
     branches: dict[str, str] = field(default_factory=dict)
+    git: Callable[..., str] | None = None
 
     @property
     def full_name(self) -> str:

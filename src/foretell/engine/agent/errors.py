@@ -16,6 +16,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 
 _MAX_LOCAL_ATTEMPTS = 3
+_MAX_SERVER_ATTEMPTS = 5
 _TEMPORARY_ERRORS = frozenset(
     {
         errno.EAGAIN,
@@ -60,16 +61,16 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
 
 
 @contextmanager
-def limit_local_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
-    """Turn AgentUnavailable into AgentRejected in the third attempt of a local plan.
+def limit_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
+    """Turn AgentUnavailable into AgentRejected in the last attempt.
 
-    A local plan gives up early, because the user is waiting for it. A server retries until the
-    target times out.
+    The backoff adds up to 3 seconds locally, and to 15 on a server. Retrying for longer would keep
+    a required check pending, and use up the deployment's limit of concurrent plans.
     """
     try:
         yield
     except AgentUnavailable as error:
-        if is_local and attempt >= _MAX_LOCAL_ATTEMPTS:
+        if attempt >= (_MAX_LOCAL_ATTEMPTS if is_local else _MAX_SERVER_ATTEMPTS):
             message = f"{error.message}\n(tried {attempt} times)"
             raise AgentRejected(message, reason=error.reason) from error
         raise

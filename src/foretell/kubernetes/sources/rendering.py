@@ -370,16 +370,15 @@ class RenderContext:
         """Call `fetch` once per plan and `key`, so both sides get the same commit of a branch.
 
         A failure raises NotRenderable, which makes the result unknown instead of errored: the
-        cluster may have access that Foretell lacks. On a Foretell server, a temporary failure
-        raises AgentUnavailable instead, so that the invocation is retried. A chart's missing
-        version raises VersionNotFound.
+        cluster may have access that Foretell lacks. That includes an outage that outlasts the
+        downloader's retries. A chart's missing version raises VersionNotFound.
         """
 
         async def try_fetch() -> F | str:
             try:
                 return await fetch()
             except AgentError as error:
-                return describe_fetch_error(error, name, is_local=self.tools.settings.is_local)
+                return describe_fetch_error(error, name)
 
         fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch

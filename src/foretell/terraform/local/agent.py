@@ -7,7 +7,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from foretell.engine.agent.errors import limit_local_attempts, mask_errors
+from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
@@ -165,7 +165,7 @@ class TerraformAgent(Agent):
     ) -> tuple[StackOutcome, tuple[str, ...] | None]:
         """Return the stack's outcome, and those of its files that the change touches."""
         try:
-            with limit_local_attempts(context.attempt, is_local=self._tools.settings.is_local):
+            with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
                 if all(peer.invocation_id != context.invocation_id for peer in self._peers):
                     return await self._plan_alone(context), None
                 schedule = await self._get_schedule(context)

@@ -143,8 +143,7 @@ async def run_installation(
         github_private_key=SecretStr(app_key()),
         github_api_url=github,
         github_webhook_secret=SecretStr(SECRET.decode()),
-        github_drafts=True,
-        **more_settings,
+        **{"github_drafts": True} | more_settings,
     )
     async with open_backend(settings) as backend, serve_api(backend) as address:
         queue = backend.make_queue()

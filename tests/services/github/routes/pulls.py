@@ -1,5 +1,8 @@
 """Pull requests, their changed files, and permissions of collaborators."""
 
+from collections.abc import Callable
+from typing import Any
+
 from tests.services.github import shapes
 from tests.services.github.models import ApiError
 from tests.services.github.request import Request, Response, Route, paginate
@@ -44,13 +47,36 @@ def _list_for_commit(github: GithubState, request: Request) -> Response:
 
 
 def _compare(github: GithubState, request: Request) -> Response:
-    """Return only the base and the merge base. The stand-in has no history, but pulls have both."""
+    """Return the base, the merge base and the files. Without git, a pull request supplies them."""
     repo, basehead = request.repo(github), request.path_params["basehead"]
+    if repo.git:
+        return Response(200, _compare_with_git(repo.git, *basehead.split("...")))
+
     for pull in github.pulls.values():
         if pull.repo is repo and f"{pull.base_ref}...{pull.sha}".startswith(basehead):
-            base, merge_base = {"sha": pull.base_tip or pull.base_sha}, {"sha": pull.base_sha}
-            return Response(200, {"base_commit": base, "merge_base_commit": merge_base})
+            comparison = {
+                "base_commit": {"sha": pull.base_tip or pull.base_sha},
+                "merge_base_commit": {"sha": pull.base_sha},
+                "files": [shapes.changed_file(pull, path) for path in pull.files],
+            }
+            return Response(200, comparison)
     raise ApiError(404, "Not Found")
+
+
+def _compare_with_git(git: Callable[..., str], base: str, head: str) -> dict[str, Any]:
+    statuses = {"A": "added", "D": "removed", "M": "modified", "T": "changed"}
+    files = []
+    for line in git(
+        "diff", "--raw", "--no-abbrev", "--no-renames", f"{base}...{head}"
+    ).splitlines():
+        *_, blob, status, path = line.split(maxsplit=5)
+        files.append({"filename": path, "status": statuses[status], "sha": blob})
+
+    return {
+        "base_commit": {"sha": git("rev-parse", base)},
+        "merge_base_commit": {"sha": git("merge-base", base, head)},
+        "files": files,
+    }
 
 
 def _get_permission(github: GithubState, request: Request) -> Response:

@@ -1,0 +1,132 @@
+"""A git repository on the fake GitHub, whose pull requests a server plans through its webhook."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.ci_jobs import Branches, Edits
+from tests.integration.server.api.github_events import Pull, send_event
+from tests.live_server import LiveServer, run_server
+from tests.real.git_server import serve_git
+from tests.services.github.models import Check
+from tests.waiting import TIMEOUT
+
+REPOSITORY = "acme/shop"
+FORK = "stranger/shop"
+WEB = "/v1/workspaces/shop/deployments/web"
+
+
+def make_config_map(name: str, color: str = "red") -> str:
+    return (
+        f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{color: {color}}}\n"
+    )
+
+
+@dataclass
+class HostedRepository:
+    """Performs a developer's actions in git and on the fake GitHub, and delivers their events."""
+
+    server: LiveServer
+    branches: Branches
+    url: str
+
+    async def apply(self, deployment: dict[str, Any], **inventory: Any) -> None:
+        """Give the server the deployment `web` for this repository."""
+        metadata = {"github/owner": "acme", "github/repo": "shop"}
+        deployments = [{"name": "web", "metadata": metadata, **deployment}]
+        document = {"workspace": "shop", "deployments": deployments, **inventory}
+        response = await self.server.apply("shop", json.dumps(document))
+        assert response.is_success, response.text
+
+    async def apply_agent(self, type: str, config: dict[str, Any], **inventory: Any) -> None:
+        """Plan this repository with one agent, on the target `production/eu`."""
+        source = {"repoURL": self.url, "revision": "{{ version.tag }}"}
+        await self.apply(
+            {},
+            jobAgents=[{"name": type, "type": type, "config": source | config}],
+            environments=[{"name": "production"}],
+            resources=[{"identifier": "eu"}],
+            **inventory,
+        )
+
+    async def deploy(self) -> None:
+        """Record that `production/eu` runs the tip of main."""
+        version = {"tag": self.branches.git("rev-parse", "main")}
+        path = f"{WEB}/targets/production/eu/current"
+        (await self.server.client.put(path, json=version)).raise_for_status()
+
+    def commit_to_main(self, edits: Edits) -> str:
+        self.branches.git("checkout", "main")
+        return self.branches.commit(edits)
+
+    async def open(self, edits: Edits, **fields: Any) -> Pull:
+        """Open a pull request from the tip of main. `fields` are those of `Pull`."""
+        number = len(self.server.github.pulls) + 1
+        self.branches.git("checkout", "-b", f"pr-{number}", "main")
+        pull = Pull(number=number, sha=self.branches.commit(edits), **fields)
+        await self.announce(pull, "opened")
+        return pull
+
+    async def amend(self, pull: Pull, edits: Edits) -> None:
+        """Force-push the pull request as one commit with a new message."""
+        git = self.branches.git
+        git("checkout", f"pr-{pull.number}")
+        self.branches.commit(edits)
+        git("reset", "--soft", "HEAD^")
+        git("commit", "--amend", "-m", f"replaces {pull.sha}")
+
+        before = pull.sha
+        pull.update(sha=git("rev-parse", "HEAD"))
+        await self.announce(pull, "synchronize", before=before)
+
+    async def announce(self, pull: Pull, action: str, **extra: Any) -> None:
+        """Store the state of the pull request on GitHub, and deliver its event."""
+        fork = "" if pull.head_repo == 1 else FORK
+        stored = self.server.github.add_pull(REPOSITORY, pull.number, pull.sha, fork=fork)
+        stored.state = pull.state
+        stored.draft = pull.draft
+        stored.base_ref = pull.base
+        stored.updated_at = pull.at
+        stored.files = tuple(self.branches.git("diff", "--name-only", f"main...{pull.sha}").split())
+        await self.deliver(pull.event(action, **extra), "pull_request")
+
+    async def deliver(self, event: dict[str, Any], name: str) -> None:
+        response = await send_event(self.server.client, event, name)
+        assert response.status_code == 202, response.text
+
+    async def wait_for_check(self, sha: str, *, after: Check | None = None) -> Check:
+        """Return the commit's newest check once it has concluded, and is newer than `after`."""
+        github = self.server.github
+        async with asyncio.timeout(TIMEOUT):
+            while True:
+                checks = [check for check in github.checks.values() if check.head_sha == sha]
+                if checks and checks[-1].conclusion and checks[-1] is not after:
+                    return checks[-1]
+                github.responded.clear()
+                await github.responded.wait()
+
+    async def read_newest_plan(self) -> dict[str, Any]:
+        newest, *_ = (await self.server.client.get(f"{WEB}/plans")).json()["plans"]
+        return await self.server.wait_for_plan(f"{WEB}/plan/{newest['id']}")
+
+
+@asynccontextmanager
+async def host_repository(
+    database: str, directory: Path, files: Edits, **settings: Any
+) -> AsyncIterator[HostedRepository]:
+    """Run a server without an inventory, for a repository that has `files` on main."""
+    branches = Branches(directory / "shop", files, {}, {})
+    with serve_git(directory) as address, pytest.MonkeyPatch.context() as patch:
+        patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
+        async with run_server(database, directory, REPOSITORY, **settings) as server:
+            server.github.add_repository(FORK)
+            hosted = server.github.repo(REPOSITORY)
+            hosted.git = branches.git
+            hosted.permissions["dora"] = "write"
+            yield HostedRepository(server, branches, f"{address}/shop/.git")

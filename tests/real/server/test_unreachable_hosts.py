@@ -1,0 +1,46 @@
+"""An outage of a chart host doesn't keep a server's check pending."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from tests.hosted_repository import HostedRepository, host_repository, make_config_map
+from tests.real.gitops import manifest
+
+CHART_HOST = "http://127.0.0.1:1"
+
+
+def make_release(version: str) -> str:
+    source = {"kind": "HelmRepository", "name": "charts"}
+    chart = {"spec": {"chart": "redis", "version": version, "sourceRef": source}}
+    release = manifest("HelmRelease", "redis", chart=chart)
+    return release + manifest("HelmRepository", "charts", url=CHART_HOST)
+
+
+@pytest.fixture
+async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[HostedRepository]:
+    files = {"app/redis.yaml": make_release("1.0.0"), "app/theme.yaml": make_config_map("theme")}
+    tools = {"helm": real_program("helm4"), "opa": real_program("opa")}
+    async with host_repository(database, tmp_path, files, **tools) as shop:
+        yield shop
+
+
+async def test_a_release_from_an_unreachable_host_is_unknown(shop: HostedRepository) -> None:
+    await shop.apply_agent("manifests", {"path": "app", "allowedSources": [CHART_HOST]})
+
+    pull = await shop.open({"app/redis.yaml": make_release("1.1.0")})
+
+    check = await shop.wait_for_check(pull.sha)
+    assert check.conclusion == "neutral"
+    assert "cannot fetch a chart" in check.output["summary"]
+
+
+async def test_an_unreachable_repository_fails_after_a_few_attempts(shop: HostedRepository) -> None:
+    await shop.apply_agent("manifests", {"path": "app", "repoURL": f"{CHART_HOST}/shop.git"})
+
+    pull = await shop.open({"README.md": "Shop"})
+
+    check = await shop.wait_for_check(pull.sha)
+    assert check.conclusion == "failure"
+    assert "tried 5 times" in check.output["summary"]
