@@ -20,6 +20,17 @@ from tests.waiting import TIMEOUT
 REPOSITORY = "acme/shop"
 FORK = "stranger/shop"
 WEB = "/v1/workspaces/shop/deployments/web"
+_NO_DELETES_REGO = """package guard
+deny contains sprintf("deletes %s", [change.name]) if {
+    some change in input.manifest.changes
+    change.action == "delete"
+}
+"""
+NO_DELETES = {
+    "name": "guard",
+    "overrides": {"role": "admin"},
+    "rules": [{"planValidationOpa": {"name": "no-deletes", "rego": _NO_DELETES_REGO}}],
+}
 
 
 def make_config_map(name: str, color: str = "red") -> str:
@@ -46,10 +57,11 @@ class HostedRepository:
 
     async def apply_agent(self, type: str, config: dict[str, Any], **inventory: Any) -> None:
         """Plan this repository with one agent, on the target `production/eu`."""
-        source = {"repoURL": self.url, "revision": "{{ version.tag }}"}
+        if type in ("helm", "manifests"):
+            config = {"repoURL": self.url, "revision": "{{ version.tag }}", **config}
         await self.apply(
-            {},
-            jobAgents=[{"name": type, "type": type, "config": source | config}],
+            {"plan": {"enabled": True}},
+            jobAgents=[{"name": type, "type": type, "config": config}],
             environments=[{"name": "production"}],
             resources=[{"identifier": "eu"}],
             **inventory,
@@ -65,11 +77,14 @@ class HostedRepository:
         self.branches.git("checkout", "main")
         return self.branches.commit(edits)
 
-    async def open(self, edits: Edits, **fields: Any) -> Pull:
-        """Open a pull request from the tip of main. `fields` are those of `Pull`."""
+    def propose(self, edits: Edits, **fields: Any) -> Pull:
+        """Commit the edits to a new branch from main. `fields` are those of `Pull`."""
         number = len(self.server.github.pulls) + 1
         self.branches.git("checkout", "-b", f"pr-{number}", "main")
-        pull = Pull(number=number, sha=self.branches.commit(edits), **fields)
+        return Pull(number=number, sha=self.branches.commit(edits), **fields)
+
+    async def open(self, edits: Edits, **fields: Any) -> Pull:
+        pull = self.propose(edits, **fields)
         await self.announce(pull, "opened")
         return pull
 
@@ -124,6 +139,7 @@ async def host_repository(
     branches = Branches(directory / "shop", files, {}, {})
     with serve_git(directory) as address, pytest.MonkeyPatch.context() as patch:
         patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
+        settings["terraform_repositories"] = (address,)
         async with run_server(database, directory, REPOSITORY, **settings) as server:
             server.github.add_repository(FORK)
             hosted = server.github.repo(REPOSITORY)

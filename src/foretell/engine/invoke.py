@@ -15,6 +15,7 @@ from foretell.engine.baseline import add_baseline
 from foretell.engine.judge import Judgment, judge_response
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, Step
+from foretell.engine.undeployed import exempt_undeployed_changes
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
@@ -58,6 +59,7 @@ async def invoke(
         async with store.begin() as tx:
             is_saved = await _save_requeue(tx, invocation, response)
     else:
+        response = await exempt_undeployed_changes(agents, invocation, response)
         policies: Sequence[Policy] = ()
         if invocation.has_policies:
             async with store.begin() as tx:

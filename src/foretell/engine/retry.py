@@ -103,6 +103,8 @@ def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> boo
     """Return whether the invocation needs no rules, or was checked against exactly these."""
     if previous.status is Status.ERRORED or not previous.evidence.is_affected:
         return True
+    if previous.evidence.matches_target_branch:
+        return True
     if previous.status is Status.UNSUPPORTED:
         return not rules
     if any(verdict.status is VerdictStatus.ERRORED for verdict in previous.verdicts):

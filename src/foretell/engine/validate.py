@@ -42,7 +42,7 @@ _WHOLE_SIDE = re.compile(r"\b(?:current|proposed)\b")
 
 def needs_validation(done: Done) -> bool:
     """Return whether policy rules must be evaluated on the outcome's own results."""
-    return done.is_affected and not done.failure
+    return done.is_affected and not done.failure and not done.matches_target_branch
 
 
 @dataclass(frozen=True, slots=True)

@@ -494,12 +494,15 @@ class KubernetesAgent(Agent, Generic[C]):
                 context = await fetch_revisions(context, self.sources, self.tools)
             return await self._plan(context)
 
-    async def _plan(self, context: DispatchContext) -> Done:
+    async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
         proposed = await self._resolve_config(context.proposed, context, error_prefix="")
         current = await self._resolve_config(context.current, context, CURRENT_ERROR_PREFIX)
-        sides = ConfiguredSides(current, proposed, context, phases)
+        return ConfiguredSides(current, proposed, context, phases)
+
+    async def _plan(self, context: DispatchContext) -> Done:
+        sides = await self._configure_sides(context)
 
         async def render_and_compare() -> Done:
             try:
@@ -511,14 +514,14 @@ class KubernetesAgent(Agent, Generic[C]):
                 unknown = KindResult(MANIFEST, "", "", has_changes=None)
                 return Done((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
 
-        phases.begin("render")
+        sides.phases.begin("render")
         configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
         if self.shares_results and not any(map(self.reads_live_state, configs)):
-            key = _digest_inputs(context, current, proposed)
+            key = _digest_inputs(context, sides.current, sides.proposed)
             diff = await self._diffs.get_or_create(key, render_and_compare)
         else:
             diff = await render_and_compare()
-        return replace(apply_doubts(diff), phases=phases.list_phases())
+        return replace(apply_doubts(diff), phases=sides.phases.list_phases())
 
     async def _resolve_config(
         self, side: Side | None, context: DispatchContext, error_prefix: str

@@ -427,6 +427,8 @@ class Evidence:
     """Other sentences for the report. They don't repeat a doubt."""
     is_affected: bool = True
     """False if it's proven that both sides have the same inputs, so that nothing was rendered."""
+    matches_target_branch: bool = False
+    """True if it's proven that a pull request doesn't cause the diff. The engine sets this."""
     changed_files: tuple[str, ...] | None = None
     """The changed files that the target reads, or None if the agent doesn't track what it reads."""
     uses: tuple[SourceUse, ...] = ()

@@ -198,6 +198,16 @@ class TargetRollup:
         )
 
     @property
+    def is_undeployed(self) -> bool:
+        """Return whether it may differ from what is deployed, but not due to the pull request."""
+        differing = [agent for agent in self.agents if agent.has_changes is not False]
+        return (
+            bool(differing)
+            and all(agent.invocation.evidence.matches_target_branch for agent in differing)
+            and not any(verdict.blocks for verdict in self.verdicts)
+        )
+
+    @property
     def results(self) -> tuple[ResultState, ...]:
         """Return the results of all agents."""
         return tuple(result for agent in self.agents for result in agent.invocation.results)

@@ -240,7 +240,8 @@ class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
     `changedFiles` are the changed files that it reads, or null if it doesn't track them. `notes`
-    are the lines of `message` that are neither a doubt nor an error.
+    are the lines of `message` that are neither a doubt nor an error. `matchesTargetBranch` is set
+    if the pull request provably doesn't change the target, so that no rule was evaluated.
     """
 
     id: Id
@@ -250,6 +251,7 @@ class AgentDocument(Document, kw_only=True):
     message: str | None = None
     has_changes: bool | None
     affected: bool = True
+    matches_target_branch: bool | msgspec.UnsetType = msgspec.UNSET
     changed_files: tuple[str, ...] | None = None
     doubts: tuple[DoubtDocument, ...] = ()
     notes: tuple[str, ...] = ()
@@ -680,6 +682,7 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         message=invocation.message or None,
         has_changes=rollup.has_changes,
         affected=invocation.evidence.is_affected,
+        matches_target_branch=invocation.evidence.matches_target_branch or msgspec.UNSET,
         changed_files=invocation.evidence.changed_files,
         doubts=tuple(
             DoubtDocument(
@@ -849,6 +852,7 @@ def _read_agent(
         message=document.message or "",
         evidence=Evidence(
             is_affected=document.affected,
+            matches_target_branch=document.matches_target_branch is True,
             changed_files=document.changed_files,
             doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
             compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),

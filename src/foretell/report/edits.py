@@ -32,6 +32,8 @@ from foretell.text.wording import format_count, join_names, pluralize
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each edit instead of each target."""
+UNDEPLOYED = "Merged, not yet deployed"
+"""The label of changes that a pull request doesn't cause."""
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 
 
@@ -380,7 +382,8 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         if verdict.status is not VerdictStatus.PASSED
     )
     breaks = tuple(item.message for item in rollup.findings if item.severity is Severity.BREAKS)
-    return classify_target(rollup), explain_missing_result(rollup), kinds, verdicts, breaks
+    message = UNDEPLOYED if rollup.is_undeployed else explain_missing_result(rollup)
+    return classify_target(rollup), message, kinds, verdicts, breaks
 
 
 def _make_content_key(rollup: TargetRollup) -> tuple[str, ...]:

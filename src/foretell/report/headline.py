@@ -181,7 +181,9 @@ class _Writer:
         self, report: CommitReport, places: Places, applications: Sequence[ApplicationChange]
     ) -> None:
         self._report, self._places, self._applications = report, places, applications
-        self._targets = [rollup for rollup in report.targets if rollup.is_affected]
+        self._targets = [
+            rollup for rollup in report.targets if rollup.is_affected and not rollup.is_undeployed
+        ]
 
     def write(self) -> Headline:
         problems = [*self._list_blocks(), *self._list_losses(), *self._list_breaks()]
@@ -502,6 +504,8 @@ class _Writer:
         if unsupported:
             headline = self._say([(rollup, None) for rollup in unsupported], "can't be planned")
             return headline.with_status(DisplayStatus.UNSUPPORTED)
+        if any(rollup.is_undeployed for rollup in report.targets):
+            return Headline("No changes from this pull request", DisplayStatus.UNCHANGED)
         return _describe_no_change(report.summary)
 
 

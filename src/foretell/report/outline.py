@@ -40,6 +40,7 @@ from foretell.report.sentences import (
     name_object,
     name_objects,
 )
+from foretell.report.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.report.updates import (
     OWNER_KINDS,
     changes_only_versions,
@@ -66,11 +67,19 @@ CHANGE_AND_PLACE_COLUMNS: tuple[Column[ChangeAndPlace], ...] = (
 
 
 class Outline:
-    """The parts of a report, as plain text with code in backticks."""
+    """The parts of a report, as plain text with code in backticks.
+
+    Attributes:
+        targets: The targets that the commit affects.
+        edits: Their change groups.
+        undeployed: The change groups of the targets that only lag behind the target branch.
+    """
 
     def __init__(self, report: CommitReport) -> None:
         self.report = report
-        self.targets = select_affected(report.targets)
+        affected = select_affected(report.targets)
+        self.targets = [rollup for rollup in affected if not rollup.is_undeployed]
+        self.undeployed = group_edits([rollup for rollup in affected if rollup.is_undeployed])
         self.places = Places(report.targets, report.title if len(report.plans) == 1 else "")
         self.edits = group_edits(self.targets)
         self._applications = list_applications(self.edits, self.places, report.files)
@@ -88,7 +97,8 @@ class Outline:
         lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
         # Sentences of their own, or the rows, say what restarts.
         lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
-        return self._name_places_once(sort_lines([*lines, *self._list_notices()]))
+        lines = self._name_places_once(sort_lines([*lines, *self._list_notices()]))
+        return [*lines, *list_undeployed_notes(self.undeployed, self.places)]
 
     def _name_places_once(self, lines: list[FindingLine]) -> list[FindingLine]:
         """If all alerts are about all places that change, only the first mention lists them."""
@@ -292,7 +302,7 @@ class Outline:
                 title += self.places.locate_object(targets).replace("`", "")
             is_collapsed = group.is_collapsed or self._only_repeats_versions(group.changes)
             diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
-        return diffs
+        return [*diffs, *list_undeployed_diffs(self.undeployed)]
 
     @property
     def diffs_show_all_values(self) -> bool:

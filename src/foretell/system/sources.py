@@ -20,7 +20,12 @@ from foretell.system.git.versions import asks_for_version, check_out_version, fi
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Changes, compare_folders
-from foretell.system.tree import is_inside_any, safe_join, safe_join_tree
+from foretell.system.tree import (
+    is_inside_any,
+    list_submodules,
+    safe_join,
+    safe_join_tree,
+)
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
 
@@ -196,6 +201,8 @@ class Sources:
             if len(commits) == 1:  # the copy has an empty folder for each submodule
                 work_tree = Path(commits[0].repository)
                 files.update(await checkouts.list_changed_submodules(work_tree, *shas))
+            if not commits:  # without git, any submodule may have changed
+                files.update(await asyncio.to_thread(list_submodules, roots[1], ""))
             return Changes.from_files(roots[0], roots[1], files)
 
         return await self._git_results.get_or_create(repr((base, head)), find_changes)

@@ -149,6 +149,11 @@ def is_empty_folder(path: Path) -> bool:
     return os.path.isdir(path) and not os.listdir(path)
 
 
+def list_submodules(checkout: Path, top: str) -> list[str]:
+    """Return the submodules at or below `top`, relative to the checkout."""
+    return [path for path in list_entries(checkout, top) if is_empty_folder(checkout / path)]
+
+
 def list_entries(root: Path, top: str) -> Iterator[str]:
     """Yield the files, links and empty folders below `top`. A submodule is an empty folder."""
     pending = [top] if os.path.isdir(root / top) else []

@@ -149,6 +149,26 @@ async def test_the_webhook_uploads_the_merge(infrastructure: Infrastructure) -> 
     assert "behind" not in comment
 
 
+@pytest.mark.parametrize(("path", "matches"), [("README.md", True), ("iam/main.tf", None)])
+async def test_terraform_cloud_compares_its_inputs_with_the_target_branch(
+    infrastructure: Infrastructure, path: str, matches: bool | None
+) -> None:
+    server = infrastructure.server
+    branches = infrastructure.branches
+    branches.git("checkout", "-B", "feature", branches.merge_base)
+    head = branches.commit({path: "# edited"})
+    server.github.repo("acme/infra").git = branches.git
+    server.github.add_pull("acme/infra", 789, head)
+
+    await send_event(server.client, Pull("acme", "infra", 789, head).event("opened"))
+    await server.wait_for_report()
+
+    (listed,) = (await server.client.get(f"{IAM}/plans")).json()["plans"]
+    *_, changed = (await server.wait_for_plan(f"{IAM}/plan/{listed['id']}"))["targets"]
+    assert changed["agents"][0].get("matchesTargetBranch") is matches
+    assert len(infrastructure.list_uploads()) == 3
+
+
 async def test_github_actions_has_5_unsupported_targets(database: str, tmp_path: Path) -> None:
     inventory, website = (
         read_example("github-actions"),

@@ -135,7 +135,7 @@ async def test_a_branch_is_not_blamed_for_being_behind(shop: Shop) -> None:
 async def test_changes_that_are_merged_but_not_deployed_are_explained(shop: Shop) -> None:
     await shop.record(shop.branches.main)
     await shop.record("build-7", TARGETS[:2], metadata={"commit": shop.branches.merge_base})
-    comment, _ = await shop.deliver(shop.open_pull_request({}))
+    comment, _ = await shop.deliver(shop.open_pull_request(make_template("theme", "green")))
     assert "the deployed version build-7 isn't the newest" in comment
     assert "merged but not deployed" in comment
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosted_repository import HostedRepository, host_repository, make_config_map
+from tests.hosted_repository import NO_DELETES, HostedRepository, host_repository, make_config_map
 from tests.real.gitops import manifest
 
 CHART_HOST = "http://127.0.0.1:1"
@@ -34,6 +34,17 @@ async def test_a_release_from_an_unreachable_host_is_unknown(shop: HostedReposit
     check = await shop.wait_for_check(pull.sha)
     assert check.conclusion == "neutral"
     assert "cannot fetch a chart" in check.output["summary"]
+
+
+async def test_an_outage_does_not_block_an_unrelated_change(shop: HostedRepository) -> None:
+    config = {"path": "app", "allowedSources": [CHART_HOST]}
+    await shop.apply_agent("manifests", config, policies=[NO_DELETES])
+
+    pull = await shop.open({"README.md": "Shop"})
+
+    check = await shop.wait_for_check(pull.sha)
+    assert check.conclusion == "neutral"
+    assert check.output["title"] == "No changes from this pull request"
 
 
 async def test_an_unreachable_repository_fails_after_a_few_attempts(shop: HostedRepository) -> None:

@@ -15,6 +15,7 @@ from foretell.model.plan import (
     JsonObject,
 )
 from foretell.model.result import (
+    Done,
     Leftovers,
     Outcome,
 )
@@ -25,6 +26,9 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.programs import Programs
 from foretell.system.rate_limit import RateLimiter
 from foretell.system.sandbox import Isolation
+
+EQUAL_INPUTS = Done((), is_affected=False)
+"""The proof that a pull request and its target branch give an agent the same inputs."""
 
 
 class Agent(ABC):
@@ -80,6 +84,17 @@ class Agent(ABC):
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Start or continue planning. `state` is from the last `Pending` outcome, or None."""
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        """Compare a pull request with its target branch, which is `context.current`.
+
+        A server calls this after `plan`, to find the targets that the pull request doesn't change
+        (see `engine/undeployed.py`). It must not start a run that costs money.
+
+        Returns:
+            `EQUAL_INPUTS`, the comparison of both renders, or None if the agent has neither.
+        """
+        return None
 
     def set_peers(self, contexts: Sequence[DispatchContext]) -> None:  # noqa: B027 (optional)
         """With `has_peers`, take this agent's contexts of all deployments, before a local plan."""

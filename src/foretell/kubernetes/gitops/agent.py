@@ -9,7 +9,7 @@ from typing import TypeVar
 from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
-from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.kubernetes.agent import (
     CURRENT_ERROR_PREFIX,
     UNAFFECTED,
@@ -35,7 +35,7 @@ from foretell.kubernetes.renderers import RENDERERS
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.context import DispatchContext
+from foretell.model.context import DispatchContext, Source
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt
 from foretell.model.result import Done
@@ -45,6 +45,7 @@ from foretell.secrets.masking import Secrets
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.program_log import explain_programs
 from foretell.system.sources import SourceTree
+from foretell.system.tree import is_empty_folder
 from foretell.text.urls import Url, parse_url_or_path
 
 C = TypeVar("C", bound=BaseModel)
@@ -162,6 +163,24 @@ class SourceAgent(KubernetesAgent[C]):
         diff = await self._compare(target, pairs, cascade, doubts)
         diff = replace(diff, compared=_list_commits(sides, opened))
         return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        """Compare both checkouts as a pipeline does, which renders only the affected sources."""
+        sides = await self._configure_sides(context)
+        if sides.have_same_config:  # including the revision
+            return EQUAL_INPUTS
+
+        base, head = [side.checkout for side in await self._open_sides(sides)]
+        if base.commit and head.commit:
+            revisions = Source(str(base.root), ""), Source(str(head.root), "")
+            context = replace(context, revisions=revisions)
+        compared = await self._plan(context)
+
+        # A submodule is checked out as an empty directory, so equal renders prove nothing about it.
+        for outcome in (compared, *compared.parts.values()):
+            if any(is_empty_folder(head.root / path) for path in outcome.changed_files or ()):
+                return None
+        return compared
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> list[OpenSide]:
         opened = []

@@ -183,7 +183,7 @@ class RenderContext:
     @property
     def settings_key(self) -> str:
         """A text that is equal for two sides if equal sources and files give equal objects."""
-        return encode(self.config.model_dump(exclude=ROOT_KEYS))
+        return encode(self.config.model_dump(exclude={*ROOT_KEYS, "revision"}))
 
     def reset_limit(self) -> "RenderContext":
         """Return a copy that counts sources from 0. Other copies share the count."""

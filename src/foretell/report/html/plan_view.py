@@ -23,6 +23,7 @@ from foretell.model.versions import NewVersions
 from foretell.report.alerts import list_alerts, list_standing_facts
 from foretell.report.edits import (
     MANY_TARGETS,
+    UNDEPLOYED,
     Edit,
     group_edits,
     is_blocked,
@@ -93,6 +94,9 @@ class EditRow:
     @property
     def title(self) -> str:
         """What happens to its targets, with code in backticks."""
+        first = self.edit.targets[0]
+        if first.is_undeployed and first.has_changes:
+            return f"{UNDEPLOYED}: {self.edit.title}"
         return self.edit.title
 
     @cached_property
@@ -221,7 +225,10 @@ class TargetsView:
         self.outline = Outline(report)
         self.is_computing = report.is_computing
         self.headline = self.outline.headline
-        edits = group_edits(targets) if self.is_computing else self.outline.edits
+        if self.is_computing:
+            edits = group_edits(targets)
+        else:
+            edits = (*self.outline.edits, *self.outline.undeployed)
         self._changes = list_shared_changes(edits)
         self.edits = sorted(
             map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)

@@ -6,17 +6,17 @@ from functools import lru_cache
 from typing import Any, Final
 
 from foretell.engine.agent.errors import mask_errors, reject_unreachable_hosts
-from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import digest, digest_with_key
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Leftovers, Outcome, Unsupported
+from foretell.model.result import Done, Leftovers, Outcome, Unsupported
 from foretell.system.network import Network
 from foretell.system.quiet import get_log
-from foretell.terraform.cloud.archive import ArchiveCache
+from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
 from foretell.terraform.cloud.client import (
     CloudClient,
     RateLimit,
@@ -24,7 +24,7 @@ from foretell.terraform.cloud.client import (
     make_http_client,
 )
 from foretell.terraform.cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
-from foretell.terraform.cloud.create_run import create_run, find_lost_run_id
+from foretell.terraform.cloud.create_run import create_run, find_lost_run_id, find_workspace
 from foretell.terraform.cloud.follow_run import cancel_run, follow_run
 from foretell.terraform.cloud.invocation import (
     CloudInvocation,
@@ -36,7 +36,7 @@ from foretell.terraform.cloud.invocation import (
 from foretell.terraform.cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
 from foretell.terraform.cloud.settings import TerraformCloudSettings
 from foretell.terraform.plan.hash import choose_plan_key
-from foretell.terraform.repositories import Repositories
+from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.text.urls import parse_url
 
 SWEEP_INTERVAL: Final = timedelta(minutes=1)
@@ -141,6 +141,31 @@ class TerraformCloudAgent(Agent):
             # But if a run exists, the URL has worked before, so the error is retried.
             with reject_unreachable_hosts(self._tools.settings.is_local and not progress.run):
                 return await step(invocation, progress)
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        """Compare the run's settings and files, without creating another run."""
+        if context.current is None:
+            return None
+
+        base, head = [
+            self._make_invocation(context, side, await self._resolve_config(context, side))
+            for side in (context.current, context.side)
+        ]
+        if base.config.template != head.config.template:
+            return None
+
+        directory = (await find_workspace(head)).working_directory
+        base_files = await self._digest_files(base, directory)
+        head_files = await self._digest_files(head, directory)
+        return EQUAL_INPUTS if base_files == head_files else None
+
+    async def _digest_files(self, invocation: CloudInvocation, working_directory: str) -> str:
+        repository = invocation.config.repository
+        location = RepositoryLocation(repository.url, repository.token or "")
+        files = await self._repositories.check_out(location, invocation.side, invocation.context)
+        return await self._tools.isolation.run(
+            digest_run_files, files.root, repository.path, working_directory
+        )
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Cancel the run. If its id wasn't saved, look it up first."""

@@ -19,7 +19,7 @@ from foretell.system.sandbox import Isolation
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack import digest_entry, read_stack
 from foretell.text.globs import compile_gitignore_pattern
 
 DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
@@ -121,6 +121,17 @@ class ArchiveCache:
 
 def _require_module_content(tree: Path, module: str) -> None:
     require_content(read_stack(tree, module))
+
+
+def digest_run_files(tree: Path, path: str, working_directory: str) -> str:
+    """Return a digest of the files that a run reads. An archive often contains other stacks too."""
+    root = choose_archive_root(tree, path, working_directory)
+    stack = read_stack(tree, os.path.join(root, working_directory.strip("/")))
+    require_content(stack)
+
+    ignore_file = safe_join(tree, os.path.join(root, IGNORE_FILE))
+    ignore_digest = digest_entry(ignore_file) if ignore_file.exists() else None
+    return digest("run-files", root, stack.files, ignore_digest)
 
 
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:

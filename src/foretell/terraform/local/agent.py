@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from foretell.engine.agent.errors import limit_attempts, mask_errors
-from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
@@ -49,7 +49,7 @@ from foretell.terraform.local.side import (
     reject_forge_tokens,
     reject_readable_plan_key,
 )
-from foretell.terraform.local.stacks import read_stacks, read_target_stack
+from foretell.terraform.local.stacks import has_equal_inputs, read_stacks, read_target_stack
 from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
 from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
 from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
@@ -117,6 +117,10 @@ class TerraformAgent(Agent):
         if settings.in_pipeline and folders.load_terraform:
             return await self._load(context, self._open_transfer(folders.load_terraform))
         return await self._plan_and_report(context)
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        """Compare the stack's inputs, without running Terraform."""
+        return EQUAL_INPUTS if await has_equal_inputs(context, self._tools) else None
 
     async def close(self) -> None:
         """Stop the plans of upstreams that no invocation waits for."""

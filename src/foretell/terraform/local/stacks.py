@@ -35,6 +35,7 @@ from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.obstacles import find_obstacles
 from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
+from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.terraform.stack import (
     Stack,
@@ -168,6 +169,23 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         changed_files=changed_files,
         has_new_address=old.address != interface.address,
     )
+
+
+async def has_equal_inputs(context: DispatchContext, tools: AgentTools) -> bool:
+    """Return whether both sides have the same config and the same files. Raises AgentError."""
+    if context.current is None:
+        return False
+
+    base, base_inputs, base_config = await _read_side(context, context.current, tools)
+    head, head_inputs, head_config = await _read_side(context, context.side, tools)
+    # The repository's URL may name the revision.
+    base_config = base_config.model_copy(update={"repository": head_config.repository})
+    if base_config != head_config or base_inputs != head_inputs:
+        return False
+
+    await tools.isolation.run(require_content, head)
+    interface = await tools.isolation.run(_read_interface, head, head_inputs)
+    return not await tools.isolation.run(_list_changed_files, base, head, interface.address)
 
 
 def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:

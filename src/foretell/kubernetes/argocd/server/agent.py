@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -23,7 +24,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
 )
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Leftovers, Outcome, Pending
+from foretell.model.result import Done, Leftovers, Outcome, Pending
 from foretell.system.clock import PhaseTimer
 
 _POLL_TIMEOUT = timedelta(seconds=2)
@@ -71,6 +72,21 @@ class ArgoCdAgent(Agent):
                 context.invocation_id, lambda: self._plan(context), timeout=self._poll_timeout
             )
         return outcome or Pending({}, _POLL_INTERVAL, "Argo CD is still rendering")
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        """Compare with the merge base, because Argo CD can't render a merge that isn't pushed."""
+        if context.current is None or context.head is None:
+            return None
+
+        merge_base = replace(context.head, sha=context.current.version.tag)
+        workspace_id = context.workspace_id
+        async with self._config_semaphore:
+            base = await configure_side(context.current, self._tools, workspace_id, merge_base)
+            head = await configure_side(context.side, self._tools, workspace_id, context.head)
+
+        server = self._servers.get_or_create(head.config)
+        async with server.target_semaphore, asyncio.timeout(head.config.timeout.total_seconds()):
+            return await self._planner.compare_with_merge_base(context, base, head, server)
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Stop the plan and delete the Applications that it may have created."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, Manifests, compare_manifests
 from foretell.kubernetes.argocd.server.client import Application
-from foretell.kubernetes.argocd.server.config import API_VERSION, JsonMap
+from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
 from foretell.model.context import Version
@@ -83,6 +83,17 @@ def _is_planned_revision(field: FieldChange, version: Version) -> bool:
     commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
     revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
     return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
+
+
+def differ_only_in_revisions(base: DesiredApplication, head: DesiredApplication) -> bool:
+    """Return whether two Applications are equal apart from each source's `targetRevision`."""
+    return _omit_revisions(base) == _omit_revisions(head)
+
+
+def _omit_revisions(application: DesiredApplication) -> JsonMap:
+    sources = [source.with_fields(targetRevision="").fields for source in application.spec.sources]
+    spec = {**application.spec.fields, "source": None, "sources": sources}
+    return {**application.document, "spec": spec}
 
 
 def _make_document(application: Application) -> JsonMap:

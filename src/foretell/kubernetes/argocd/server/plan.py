@@ -6,13 +6,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from foretell.engine.agent.errors import mask_quoted_secrets
-from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
 from foretell.kubernetes.argocd.owner import make_application_deployer
 from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
+    differ_only_in_revisions,
     discount_planned_revision,
 )
 from foretell.kubernetes.argocd.server.client import ArgoCdServer
@@ -36,6 +37,7 @@ from foretell.kubernetes.argocd.server.render import (
     make_deleted_object_stubs,
 )
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
+from foretell.kubernetes.argocd.server.temporary_application import MERGE_BASE
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -94,9 +96,7 @@ class ApplicationPlanner:
             if target.desired.needs_hydration and not target.is_removed:
                 return Unsupported(NOT_HYDRATED)
             current = make_current_query(target)
-            proposed = await make_proposed_query(target, self._renderer.detect_type)
-            if _can_share_render(target, current, proposed):
-                proposed = current
+            proposed = await self._make_proposed_query(target, current)
         phases.begin("render")
         before, after = await await_both_sides(
             self._render_current(target, current), self._render_proposed(target, proposed)
@@ -110,6 +110,45 @@ class ApplicationPlanner:
         notes = (*list_current_notes(target), *list_proposed_notes(target, proposed), *done.notes)
         compared = list_compared_revisions(target, before.revision if before else "", revision)
         return replace(done, notes=notes, phases=phases.list_phases(), compared=compared)
+
+    async def compare_with_merge_base(
+        self,
+        context: DispatchContext,
+        base: ApplicationSide,
+        head: ApplicationSide,
+        server: ArgoCdServer,
+    ) -> Done | None:
+        """Compare the manifests of a pull request's head with those of its merge base.
+
+        Returns None if the Application itself differs between the two.
+        """
+        if not differ_only_in_revisions(base.application, head.application):
+            return None
+        if base.application.sources == head.application.sources:
+            return EQUAL_INPUTS
+
+        with translate_errors(head.secrets):
+            head_target = await find_target(context, head, server, self._tools)
+            base_target = replace(head_target, side=base, render_name=MERGE_BASE)
+            current = make_current_query(head_target)
+            base_query = await self._make_proposed_query(base_target, current)
+            head_query = await self._make_proposed_query(head_target, current)
+
+        base_render, head_render = await await_both_sides(
+            self._render_proposed(base_target, base_query),
+            self._render_proposed(head_target, head_query),
+        )
+        diff_config = DiffConfig(
+            context.compare, frozenset(head.placeholders), "the Application", has_findings=False
+        )
+        diff = await compare_manifests(self._tools, base_render, head_render, diff_config)
+        return Done((diff.result,), doubts=diff.doubts)
+
+    async def _make_proposed_query(
+        self, target: ApplicationTarget, current: ManifestQuery | None
+    ) -> ManifestQuery | None:
+        proposed = await make_proposed_query(target, self._renderer.detect_type)
+        return current if _can_share_render(target, current, proposed) else proposed
 
     async def _render_current(
         self, target: ApplicationTarget, query: ManifestQuery | None

@@ -49,6 +49,7 @@ class ApplicationTarget:
 
     If `live_app` contained secrets from the inventory, they were replaced with placeholders and
     `has_placeholders` is set. The current side is then rendered with a temporary Application.
+    `render_name` distinguishes the temporary Application for `side` from the invocation's others.
     """
 
     context: DispatchContext
@@ -57,6 +58,7 @@ class ApplicationTarget:
     server: ArgoCdServer
     live_app: Application | None
     has_placeholders: bool = False
+    render_name: str = PROPOSED
 
     @property
     def desired(self) -> DesiredApplication:
@@ -430,7 +432,12 @@ def _make_query_for_desired_app(
     """Return the query for the proposed side. Without `live_ref`, it uses a temporary copy."""
     application = target.desired
     return _make_query(
-        target, application, application.sources, types, live_ref=live_ref, render_name=PROPOSED
+        target,
+        application,
+        application.sources,
+        types,
+        live_ref=live_ref,
+        render_name=target.render_name,
     )
 
 

@@ -31,7 +31,11 @@ INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
 SKIP_RECONCILE_ANNOTATION = "argocd.argoproj.io/skip-reconcile"
 """Makes the controller of Argo CD 2.7 and newer skip the temporary Application, which the server
 still renders. Otherwise, the controller would warn that two Applications share the same objects."""
-CURRENT, PROPOSED, SECOND_RENDER = RENDER_NAMES = "current", "proposed", "again"
+CURRENT = "current"
+PROPOSED = "proposed"
+SECOND_RENDER = "again"
+MERGE_BASE = "base"
+RENDER_NAMES = (CURRENT, PROPOSED, SECOND_RENDER, MERGE_BASE)
 """The renders of a target. Each may need its own temporary Application."""
 _RENDER_INPUT_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 

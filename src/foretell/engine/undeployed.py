@@ -1,0 +1,164 @@
+"""Don't blame a pull request for changes that are merged, but not yet deployed.
+
+A server compares a pull request with the deployed version (RFC 0004). If production lags behind
+main, then every pull request shows main's changes, even one that only edits the README:
+
+    deployed ──── main deletes a ConfigMap ──── the pull request edits the README
+
+So for the webhook's plans, the agent also compares the pull request with its target branch. If the
+two are provably equal, the target keeps its diff, but no rule, finding or error of that target
+blocks the check. Without a proof, the target is evaluated against the deployed version.
+"""
+
+import asyncio
+from dataclasses import replace
+
+from foretell.bugs import format_stack
+from foretell.engine.agent.interface import Agents
+from foretell.engine.store.rows import FinalStatus
+from foretell.errors import ForetellError
+from foretell.model.context import DispatchContext
+from foretell.model.doubt import Doubt
+from foretell.model.finding import Severity
+from foretell.model.plan import PlanReason, PlanStatus
+from foretell.model.result import UNRENDERED, Done, Invocation, KindResult, Status
+from foretell.reasons import Reason
+from foretell.system.quiet import get_log
+
+_COMPARISON_TIMEOUT_SECONDS = 300
+
+
+async def exempt_undeployed_changes(
+    agents: Agents, invocation: Invocation, response: Done | FinalStatus
+) -> Done | FinalStatus:
+    """Set `matches_target_branch` on a response and its applications, wherever that is proven."""
+    if not _needs_comparison(invocation, response):
+        return response
+
+    comparison = await _compare_with_target_branch(agents, invocation.context)
+    if comparison is None or not all(map(_is_complete, _list_outcomes(comparison))):
+        return response
+
+    if isinstance(response, Done):
+        return _exempt_unchanged_applications(response, comparison)
+    if all(map(_is_unchanged, _list_outcomes(comparison))):
+        unknown = KindResult(UNRENDERED, "", "", has_changes=None)
+        return _exempt(Done((unknown,), failure=response.message))
+    return response
+
+
+def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> bool:
+    """Return whether the response could block the check, or show somebody else's changes."""
+    branch = invocation.context.target_branch
+    if not (branch and branch.plans_merge and invocation.plan_status is PlanStatus.COMPUTING):
+        return False
+    if isinstance(response, FinalStatus):
+        return response.status is Status.ERRORED and response.reason != PlanReason.INTERNAL
+
+    # A rule can also deny objects that don't change.
+    if invocation.has_policies:
+        return True
+    return any(outcome.failure or _may_change(outcome) for outcome in _list_outcomes(response))
+
+
+async def _compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:
+    """Return the agent's comparison, or None if it fails. A failure must not repeat the plan."""
+    agent = agents.find(context.agent.type)
+    assert agent is not None, "the agent has responded"
+    try:
+        async with asyncio.timeout(_COMPARISON_TIMEOUT_SECONDS):
+            return await agent.compare_with_target_branch(_make_branch_context(context))
+    except (ForetellError, TimeoutError) as error:
+        # Log only the type, because the message may quote a secret.
+        get_log().info("target_branch.not_compared", error=type(error).__name__)
+    except Exception as error:
+        get_log().error("plan.crashed", stack_trace=format_stack(error))
+    return None
+
+
+def _make_branch_context(context: DispatchContext) -> DispatchContext:
+    """Return the context with the target branch as its current side."""
+    branch = context.target_branch
+    assert branch is not None
+    side = context.side
+
+    metadata = {**side.version.metadata, "git/sha": branch.merge_base, "git/branch": branch.name}
+    # Otherwise, a revision such as `refs/pull/NUMBER/head` would be compared with itself.
+    metadata.pop("github/pull-request", None)
+
+    version = replace(side.version, tag=branch.merge_base, metadata=metadata)
+    return replace(context, current=replace(side, version=version, is_merge_base=True))
+
+
+def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
+    # The target branch may have moved an object to another application. The two comparisons then
+    # list it under different names, so the objects are matched too.
+    changed_objects = set[str]()
+    for outcome in _list_outcomes(comparison):
+        changed_objects |= _list_changed_objects(outcome)
+
+    def exempt_if_unchanged(outcome: Done, compared: Done | None) -> Done:
+        is_unchanged = compared is None or _is_unchanged(compared)
+        if is_unchanged and changed_objects.isdisjoint(_list_changed_objects(outcome)):
+            return _exempt(outcome)
+        return outcome
+
+    applications = {
+        name: exempt_if_unchanged(outcome, comparison.parts.get(name))
+        for name, outcome in response.parts.items()
+    }
+    return replace(exempt_if_unchanged(response, comparison), parts=applications)
+
+
+def _exempt(outcome: Done) -> Done:
+    """Return the outcome with its diffs, but with nothing that blocks a check."""
+    replaced_reasons = (Reason.NOT_DEPLOYED, Reason.NEW_ERROR)
+    diagnostics = [doubt for doubt in outcome.doubts if doubt.reason not in replaced_reasons]
+    if outcome.failure:
+        diagnostics.insert(0, Doubt(Reason.OLD_ERROR, outcome.failure))
+    if any(result.has_changes for result in outcome.results):
+        detail = "merged, not yet deployed: the pull request doesn't cause these changes"
+        diagnostics.insert(0, Doubt(Reason.NOT_DEPLOYED, detail))
+
+    return replace(
+        outcome,
+        results=tuple(replace(result, findings=()) for result in outcome.results),
+        doubts=tuple(diagnostics),
+        failure="",
+        matches_target_branch=True,
+    )
+
+
+def _is_complete(compared: Done) -> bool:
+    """Return whether a comparison with the target branch covers every affected object."""
+    if not compared.is_affected:
+        return True
+    hides_objects = any(doubt.hides_objects or doubt.is_assumption for doubt in compared.doubts)
+    return compared.is_complete and not compared.failure and not hides_objects
+
+
+def _is_unchanged(compared: Done) -> bool:
+    """Return whether a complete comparison found equal inputs, or equal renders."""
+    return not compared.is_affected or all(map(_has_equal_sides, compared.results))
+
+
+def _has_equal_sides(result: KindResult) -> bool:
+    if result.has_changes is not False or result.suppressed:
+        return False
+    # A change to one application can break another one, whose own objects stay the same.
+    if any(finding.severity is not Severity.NOTE for finding in result.findings):
+        return False
+    # "No changes" disregards ignored and random fields, which rules can still read.
+    return result.unmasked is not None and result.unmasked.current == result.unmasked.proposed
+
+
+def _may_change(outcome: Done) -> bool:
+    return any(result.has_changes is not False for result in outcome.results)
+
+
+def _list_outcomes(done: Done) -> list[Done]:
+    return [done, *done.parts.values()]
+
+
+def _list_changed_objects(outcome: Done) -> set[str]:
+    return {change.title for result in outcome.results for change in result.resources}

@@ -1,0 +1,34 @@
+"""Show the changes that are merged but not yet deployed, apart from a pull request's own."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from foretell.model.finding import Severity
+from foretell.report.diff_groups import DiffGroup, group_diffs
+from foretell.report.doubts import list_open_doubts
+from foretell.report.edits import UNDEPLOYED, Edit
+from foretell.report.findings import FindingLine
+from foretell.report.places import Places
+
+
+def list_undeployed_notes(groups: Sequence[Edit], places: Places) -> list[FindingLine]:
+    """Return a line for each change group, with its main change or the reason why it has none."""
+    lines = []
+    for group in groups:
+        where = places.locate_applications(group.targets)
+        first = group.targets[0]
+        if first.has_changes:
+            lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))
+        else:
+            causes = [doubt.detail for doubt in list_open_doubts(first)]
+            text = f"{where}: {causes[0]}" if causes else where
+            lines.append(FindingLine(Severity.NOTE, "Not compared with the deployed version", text))
+    return lines
+
+
+def list_undeployed_diffs(groups: Sequence[Edit]) -> list[DiffGroup]:
+    """Return the diffs of the change groups, labeled and collapsed."""
+    return [
+        replace(diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", is_collapsed=True)
+        for diff in group_diffs(groups, is_brief=True)
+    ]

@@ -1,0 +1,175 @@
+"""Main has deleted a ConfigMap, which production still has. A rule denies deletions."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.canary import assert_absent
+from tests.ci_jobs import SUBMODULE, Edits
+from tests.database_dump import dump_database
+from tests.hosted_repository import (
+    NO_DELETES,
+    WEB,
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
+from tests.real.gitops import CANARY, manifest
+from tests.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
+
+README = {"README.md": "Shop"}
+FILES = {
+    "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+    "chart/templates/flags.yaml": make_config_map("flags"),
+    "chart/templates/theme.yaml": make_config_map("theme"),
+    "chart/templates/db.yaml": manifest("Secret", "db", stringData={"password": CANARY}),
+}
+
+
+@pytest.fixture
+async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[HostedRepository]:
+    tools = {
+        "helm": real_program("helm4"),
+        "kustomize": real_program("kustomize"),
+        "opa": real_program("opa"),
+    }
+    async with host_repository(database, tmp_path, FILES, **tools) as shop:
+        await shop.apply_agent("helm", {"chart": "chart"}, policies=[NO_DELETES])
+        await shop.deploy()
+        shop.commit_to_main({"chart/templates/flags.yaml": None})
+        yield shop
+    assert_absent(CANARY, dump_database(database) + str(shop.server.github.calls))
+
+
+async def conclude(shop: HostedRepository, edits: Edits) -> str | None:
+    pull = await shop.open(edits)
+    return (await shop.wait_for_check(pull.sha)).conclusion
+
+
+async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedRepository) -> None:
+    assert await conclude(shop, README) == "neutral"
+
+    comment, _ = await shop.server.wait_for_report()
+    assert "Foretell: No changes from this pull request" in comment
+    assert "merged, not yet deployed" in comment
+    assert "-  name: flags" in comment
+
+    plan = await shop.read_newest_plan()
+    assert plan["targets"][0]["agents"][0]["matchesTargetBranch"]
+    page = await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+    assert "Merged, not yet deployed" in page
+
+
+async def test_equal_renders_are_a_proof(shop: HostedRepository) -> None:
+    edits = {"chart/templates/theme.yaml": "# The colors\n" + make_config_map("theme")}
+    assert await conclude(shop, edits) == "neutral"
+
+
+async def test_equal_inputs_are_a_proof_for_a_random_chart(shop: HostedRepository) -> None:
+    random = make_config_map("theme", '"{{ randAlpha 20 }}"')
+    shop.commit_to_main({"chart/templates/theme.yaml": random})
+    assert await conclude(shop, README) == "neutral"
+
+
+async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedRepository) -> None:
+    shop.commit_to_main({"chart/templates/theme.yaml": '{{ fail "broken" }}'})
+    assert await conclude(shop, README) == "neutral"
+    assert await conclude(shop, {"chart/templates/db.yaml": None}) == "failure"
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        {"chart/templates/theme.yaml": make_config_map("theme", "blue")},
+        {"chart/templates/theme.yaml": make_config_map("theme", '"{{ randAlpha 20 }}"')},
+        {"chart/templates/db.yaml": manifest("Secret", "db", stringData={"password": CANARY * 2})},
+        {"chart/charts/redis": SUBMODULE, ".gitmodules": ""},
+    ],
+    ids=["plain", "random", "masked", "submodule"],
+)
+async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Edits) -> None:
+    assert await conclude(shop, edits) == "failure"
+
+
+async def test_a_pull_request_is_never_compared_with_itself(shop: HostedRepository) -> None:
+    revision = "pr-{{ version.metadata['github/pull-request'] }}"
+    await shop.apply_agent("helm", {"chart": "chart", "revision": revision})
+    assert await conclude(shop, {"chart/templates/theme.yaml": '{{ fail "broken" }}'}) == "failure"
+
+
+async def test_the_api_still_evaluates_against_the_deployed_version(shop: HostedRepository) -> None:
+    pull = await shop.open(README)
+    github = {"owner": "acme", "repo": "shop", "sha": pull.sha, "prNumber": pull.number}
+
+    plan = await shop.server.plan(WEB, {"tag": pull.sha, "github": github})
+
+    assert plan["summary"]["blocking"] == 1
+
+
+async def test_each_application_of_a_cluster_needs_its_own_proof(shop: HostedRepository) -> None:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    files = {"a/moved.yaml": make_config_map("moved")}
+    for name in "ab":
+        files[f"{name}/config.yaml"] = make_config_map(name)
+        files[f"cluster/{name}.yaml"] = manifest(
+            "Kustomization", name, path=name, prune=True, sourceRef=source
+        )
+    shop.commit_to_main({**files, "a/old.yaml": make_config_map("old")})
+    config = {"path": "cluster", "applicationRows": True}
+    await shop.apply_agent("manifests", config, policies=[NO_DELETES])
+    await shop.deploy()
+
+    shop.commit_to_main({"a/old.yaml": None})
+    assert await conclude(shop, {"b/config.yaml": make_config_map("b", "blue")}) == "neutral"
+
+    await shop.deploy()
+    shop.commit_to_main({"a/moved.yaml": None, "b/moved.yaml": make_config_map("moved")})
+    assert await conclude(shop, {"b/moved.yaml": None}) == "failure"
+
+
+@pytest.mark.parametrize("revision", ["main", "{{ version.tag }}"])
+async def test_argo_cd_compares_with_the_merge_base(
+    shop: HostedRepository, revision: str, monkeypatch
+) -> None:
+    monkeypatch.setenv("ARGOCD_TOKEN", "token")
+    url = "https://github.com/acme/shop.git"
+    argocd = FakeArgoCD({"token": ADMIN})
+
+    def publish(sha: str, *names: str) -> None:
+        objects = [yaml.safe_load(make_config_map(name)) for name in names]
+        argocd.repository(url).release(sha, {"app": Directory(objects)})
+
+    source = {"repoURL": url, "path": "app", "targetRevision": shop.branches.main}
+    publish(shop.branches.main, "theme", "menu", "flags")
+    publish(shop.branches.git("rev-parse", "main"), "theme", "menu")
+    await argocd.deploy(make_application("web", source))
+
+    async with argocd.serve() as address:
+        template = make_application("web", source | {"targetRevision": revision})
+        config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
+        await shop.apply_agent("argo-cd", config, policies=[NO_DELETES])
+
+        for names, conclusion in ((["theme", "menu"], "neutral"), (["theme"], "failure")):
+            pull = shop.propose({"README.md": conclusion})
+            publish(pull.sha, *names)
+            await shop.announce(pull, "opened")
+            assert (await shop.wait_for_check(pull.sha)).conclusion == conclusion
+    assert list(argocd.applications) == ["web"]
+
+
+async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real_program) -> None:
+    files = {
+        "stack/main.tf": 'module "queue" { source = "../queue" }',
+        "queue/main.tf": 'resource "terraform_data" "queue" {}',
+    }
+    settings = {"terraform": real_program("tofu")}
+    async with host_repository(database, tmp_path, files, **settings) as shop:
+        await shop.apply_agent("terraform", {"repository": {"url": shop.url, "path": "stack"}})
+
+        for edits, matches in ((README, True), ({"queue/more.tf": "# more"}, None)):
+            assert await conclude(shop, edits) == "neutral"
+            (target,) = (await shop.read_newest_plan())["targets"]
+            assert target["hasChanges"]
+            assert target["agents"][0].get("matchesTargetBranch") is matches
