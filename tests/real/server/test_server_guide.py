@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from tests.canary import assert_absent
-from tests.ci_jobs import Branches
+from tests.ci_jobs import SUBMODULE, Branches
 from tests.database_dump import dump_database
 from tests.integration.server.api.github_events import Pull, send_event
 from tests.live_server import LiveServer, read_code_block, run_server
@@ -138,6 +138,12 @@ async def test_changes_that_are_merged_but_not_deployed_are_explained(shop: Shop
     comment, _ = await shop.deliver(shop.open_pull_request(make_template("theme", "green")))
     assert "the deployed version build-7 isn't the newest" in comment
     assert "merged but not deployed" in comment
+
+
+async def test_a_subchart_in_a_submodule_is_unknown(shop: Shop) -> None:
+    head = shop.open_pull_request({"charts/web/charts/redis": SUBMODULE})
+    comment, _ = await shop.deliver(head)
+    assert "Foretell: Can't tell what changes" in comment
 
 
 async def test_after_a_conflict_the_head_is_planned_and_said_to_be_behind(shop: Shop) -> None:

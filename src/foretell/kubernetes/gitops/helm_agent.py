@@ -4,7 +4,8 @@ It has one source, its release. Unlike the other agents, it also compares the va
 the current side from a live release.
 """
 
-from collections.abc import Sequence
+import posixpath
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 from datetime import timedelta
 from functools import partial
@@ -47,6 +48,7 @@ from foretell.secrets.names import get_name_patterns
 from foretell.system.network import Network
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.sources import SourceTree
+from foretell.system.tree import list_submodules, safe_join
 
 _PLACEHOLDER_HINT = (
     "*** may be a placeholder that the chart got in place of a secret. If the chart expects a "
@@ -110,7 +112,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
         if (reference := make_chart_reference(config)) is None:
             location = {"repo_url": config.repo_url, "revision": config.revision}
-            return await self.check_out(side, settings.model_copy(update=location))
+            opened = await self.check_out(side, settings.model_copy(update=location))
+            return replace(opened, notes=(*opened.notes, *_diagnose_submodules(opened.checkout)))
         if source and source.url:
             raise AgentRejected(
                 "a repository's own inventory can't pull a chart on a server: commit the "
@@ -256,6 +259,17 @@ async def _read_text(context: RenderContext, source: ObjectSource, text: str) ->
     assert isinstance(source.spec, DeploySpec)
     output = RenderResult((YamlDocument(text),))
     return await add_output(context, Render(source), source.spec, output)
+
+
+def _diagnose_submodules(chart: SourceTree) -> Iterator[Doubt]:
+    """Yield a diagnostic for each submodule with subcharts or templates, which helm would skip."""
+    if not chart.commit:  # without `repoURL`, an empty directory needn't be a submodule
+        return
+    for name in ("charts", "crds", "templates"):
+        directory = safe_join(chart.root, posixpath.join(chart.path, name))
+        if directory.is_dir():
+            for path in list_submodules(directory.parent, directory.name):
+                yield Doubt(Reason.UNSUPPORTED, f"{path} is empty: submodules aren't read")
 
 
 def _describe_config(config: HelmConfig, reference: ChartReference | None) -> JsonObject:
