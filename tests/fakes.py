@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agent
+from foretell.engine.store.reports import PostedNotice
 from foretell.errors import Problem
 from foretell.model.plan import JsonObject, Plan
 from foretell.model.summary import PlanReport
@@ -72,3 +73,6 @@ class RecordingReporter:
     async def report_head(self, plan: Plan) -> None:
         """Fail: tests of the webhook's reports use the real reporter."""
         raise AssertionError(f"plan {plan.id} is from the webhook")
+
+    async def report_notice(self, posted: PostedNotice) -> None:
+        raise AssertionError("only the webhook posts notices")

@@ -2,12 +2,13 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
 from tests.ci_jobs import Branches, Edits
@@ -46,6 +47,7 @@ class HostedRepository:
     server: LiveServer
     branches: Branches
     url: str
+    database: str
 
     async def apply(self, deployment: dict[str, Any], **inventory: Any) -> None:
         """Give the server the deployment `web` for this repository."""
@@ -117,14 +119,30 @@ class HostedRepository:
 
     async def wait_for_check(self, sha: str, *, after: Check | None = None) -> Check:
         """Return the commit's newest check once it has concluded, and is newer than `after`."""
-        github = self.server.github
+        all_checks = self.server.github.checks
+
+        def list_checks() -> list[Check]:
+            return [check for check in all_checks.values() if check.head_sha == sha]
+
+        def has_concluded() -> bool:
+            checks = list_checks()
+            return bool(checks and checks[-1].conclusion and checks[-1] is not after)
+
+        await self.wait_until(has_concluded)
+        return list_checks()[-1]
+
+    async def wait_for_events(self) -> None:
+        """Wait until the server has handled every delivered event."""
+        query = "SELECT id FROM github_delivery WHERE event IS NOT NULL"
+        with psycopg.connect(self.database, autocommit=True) as connection:
+            await self.wait_until(lambda: not connection.execute(query).fetchall())
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(TIMEOUT):
             while True:
-                checks = [check for check in github.checks.values() if check.head_sha == sha]
-                if checks and checks[-1].conclusion and checks[-1] is not after:
-                    return checks[-1]
-                github.responded.clear()
-                await github.responded.wait()
+                if condition():
+                    return
+                await asyncio.sleep(0.02)
 
     async def read_newest_plan(self) -> dict[str, Any]:
         newest, *_ = (await self.server.client.get(f"{WEB}/plans")).json()["plans"]
@@ -145,4 +163,4 @@ async def host_repository(
             hosted = server.github.repo(REPOSITORY)
             hosted.git = branches.git
             hosted.permissions["dora"] = "write"
-            yield HostedRepository(server, branches, f"{address}/shop/.git")
+            yield HostedRepository(server, branches, f"{address}/shop/.git", database)

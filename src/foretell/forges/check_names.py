@@ -9,6 +9,7 @@ from foretell.model.summary import PlanReport, format_target_names
 from foretell.report.markdown.check import NAME_LIMIT, truncate_with_hash
 
 _SELECTOR_HASH_DIGITS = 8
+_SCOPE_HASH_DIGITS = 16
 
 
 def make_external_id(report: PlanReport, rollup: TargetRollup | None, request: PlanRequest) -> str:
@@ -58,6 +59,19 @@ def make_commit_check_name(prefix: str, scope: str = "") -> str:
     `scope` tells apart the jobs that each plan a part of the repository: `foretell / plan (api)`.
     """
     return truncate_with_hash(f"{prefix} / plan" + (f" ({scope})" if scope else ""), NAME_LIMIT)
+
+
+def identify_head_check(
+    prefix: str, workspace_id: str, base_branch: str, default_branch: str
+) -> tuple[str, str]:
+    """Return the external id and the name of the webhook's check.
+
+    A check belongs to a commit. So its name has the base branch, unless that's the default one.
+    Otherwise, a pull request into the author's own branch could replace a failed check.
+    """
+    scope = "" if base_branch == default_branch else base_branch
+    external_id = f"{workspace_id}/{digest('scope1', scope)[-_SCOPE_HASH_DIGITS:]}"
+    return external_id, make_commit_check_name(prefix, scope)
 
 
 def _hash_selectors(request: PlanRequest) -> str:

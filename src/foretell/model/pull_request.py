@@ -5,6 +5,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import TypeAlias
 
+from foretell.model.plan import CommitRef
+
 
 @dataclass(frozen=True, slots=True)
 class PullRequest:
@@ -27,6 +29,16 @@ class PullRequest:
     is_fork: bool = False
     labels: tuple[str, ...] = ()
     default_branch: str = ""
+
+    @property
+    def key(self) -> str:
+        """The key under which its state is stored, and its events are queued."""
+        return make_pr_key(self.host, self.owner, self.repo, self.number)
+
+    @property
+    def ref(self) -> CommitRef:
+        """Where its plans are reported."""
+        return CommitRef(self.owner, self.repo, self.sha, self.number)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +94,7 @@ def get_pr_or_commit_key(event: Event) -> str:
     """Return the key of an event's pull request or commit. Events with equal keys run serially."""
     match event:
         case PullRequestEvent(pull_request=pull):
-            return make_pr_key(pull.host, pull.owner, pull.repo, pull.number)
+            return pull.key
         case PlanComment():
             return make_pr_key(event.host, event.owner, event.repo, event.number)
         case CheckRerequested():

@@ -43,6 +43,7 @@ class Conclusion(StrEnum):
     FAILURE = "failure"
     CANCELED = "cancelled"
     SKIPPED = "skipped"
+    ACTION_REQUIRED = "action_required"
 
 
 @dataclass(frozen=True, slots=True)

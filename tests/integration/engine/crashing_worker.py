@@ -13,6 +13,7 @@ from datetime import timedelta
 
 import structlog
 
+from foretell.engine.store.reports import PostedNotice
 from foretell.model.plan import Plan
 from foretell.model.result import Pending
 from foretell.model.summary import PlanReport
@@ -43,6 +44,9 @@ class SignalingReporter:
 
     async def report_head(self, plan: Plan) -> None:
         raise AssertionError(f"plan {plan.id} is from the webhook")
+
+    async def report_notice(self, posted: PostedNotice) -> None:
+        raise AssertionError("only the webhook posts notices")
 
 
 async def run_worker(

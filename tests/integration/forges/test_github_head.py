@@ -176,13 +176,13 @@ async def test_a_comment_is_updated_after_a_lost_response(head: HeadHarness) -> 
     assert "### Foretell: No changes" in comment
 
 
-async def test_there_is_no_check_until_every_deployment_has_a_plan(head: HeadHarness) -> None:
+async def test_the_check_is_pending_until_every_deployment_has_a_plan(head: HeadHarness) -> None:
     head.limits = PlanLimits(workspace_per_minute=1)
     head.outcomes = {"web": BROKEN}
     await head.start_plans()
     for step in (Step.FAN_OUT, Step.INVOKE, Step.SETTLE, Step.REPORT):
         await head.run_jobs(step)
-    assert (list(head.contexts), head.list_checks()) == (["api"], {})
+    assert (list(head.contexts), head.list_checks()) == (["api"], {"foretell / plan": None})
     await head.drain()
     assert head.list_checks() == {"foretell / plan": "failure"}
 
@@ -191,7 +191,7 @@ async def test_planning_one_deployment_of_a_draft_passes_no_check(head: HeadHarn
     head.pull.draft = True
     await head.process(head.pull.event("opened"))
     await head.comment("foretell plan -d api")
-    assert (len(head.comments), head.list_checks()) == (1, {})
+    assert (len(head.comments), head.list_checks()) == (1, {"foretell / plan": "action_required"})
 
 
 async def test_a_rerun_plans_all_deployments_again(head: HeadHarness) -> None:

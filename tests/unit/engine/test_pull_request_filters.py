@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.pull_request.services import matches_any_file, may_plan_automatically
+from foretell.engine.pull_request.notices import explain_why_not_planned
+from foretell.engine.pull_request.services import matches_any_file
 from foretell.engine.pull_request.state import is_newer, update_state, update_state_if_open
 from foretell.engine.repository_deployments import find_referring_deployments
 from foretell.engine.store.pull_requests import PullRequestState
@@ -26,6 +27,10 @@ SHOP = make_repository("github.com", "acme", "shop")
 def make_event(sha: str, before: str = "", later: int = 0, **overrides: Any) -> PullRequestEvent:
     pull_request = replace(PULL_REQUEST, sha=sha * 40, updated_at=NOW + later * SECOND, **overrides)
     return PullRequestEvent(pull_request, before and before * 40)
+
+
+def may_plan_automatically(filters: PullRequestFilters, state: PullRequestState) -> bool:
+    return explain_why_not_planned(filters, state) is None
 
 
 def make_state(sha: str, before: str = "", **overrides: Any) -> PullRequestState:

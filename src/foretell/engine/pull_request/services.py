@@ -4,7 +4,7 @@ If GitHub refuses a request, a person is treated as unauthorized, and changed fi
 """
 
 import re
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -13,6 +13,7 @@ import structlog
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge, PullRequestState, Reaction
+from foretell.engine.store.reports import Reporter
 from foretell.errors import Forbidden, ForetellError
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import Forks, PlanComment, PullRequest, PullRequestFilters
@@ -42,6 +43,7 @@ class PullRequestServices:
     clock: Clock
     submit_plan: SubmitPlan
     filters: PullRequestFilters
+    reporters: Sequence[Reporter] = ()
     retention: timedelta = timedelta(hours=1)
     debounce_delay: timedelta = timedelta(seconds=2)
     max_debounce_delay: timedelta = timedelta(seconds=10)
@@ -76,15 +78,20 @@ async def fetch_pull_request(
 async def fetch_changed_files(
     services: PullRequestServices, pull_request: PullRequest
 ) -> frozenset[str] | None:
-    """Return the paths that a pull request changes, or None if GitHub refuses the request."""
+    """Return the paths that a pull request changes, or None if they're unknown."""
     if services.forge is None:
         return None
     owner, repo, number = pull_request.owner, pull_request.repo, pull_request.number
     try:
-        return await services.forge.list_changed_files(owner, repo, number)
+        files = await services.forge.list_changed_files(owner, repo, number)
     except Forbidden as error:
         _log.warning("forge.forbidden", error=error.message)
         return None
+
+    # GitHub lists the files of the newest head. Those must not make an older commit pass.
+    newest = await fetch_pull_request(services, owner, repo, number)
+    is_current = newest and (newest.sha, newest.base) == (pull_request.sha, pull_request.base)
+    return files if is_current else None
 
 
 async def fetch_merge_base(services: PullRequestServices, pull_request: PullRequest) -> str:
@@ -127,19 +134,6 @@ def passes_fork_filter(filters: PullRequestFilters, state: PullRequestState) -> 
             return not pull_request.is_fork or state.requested_sha == pull_request.sha
         case Forks.ON:
             return True
-
-
-def may_plan_automatically(filters: PullRequestFilters, state: PullRequestState) -> bool:
-    """Return whether the fork, draft and label filters allow an automatic plan."""
-    pull_request = state.pull_request
-    return (
-        passes_fork_filter(filters, state)
-        and (filters.drafts or not pull_request.is_draft)
-        and (
-            not filters.labels
-            or any(is_trigger_label(filters, name) for name in pull_request.labels)
-        )
-    )
 
 
 def is_trigger_label(filters: PullRequestFilters, label: str) -> bool:

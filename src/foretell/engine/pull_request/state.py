@@ -142,8 +142,10 @@ def update_state(state: PullRequestState | None, event: PullRequestEvent) -> Pul
         return PullRequestState(received, event.before)
     stored = state.pull_request
     previous_sha = event.before if received.sha != stored.sha else state.before
-    # If the base branch changed, plan the head again, because the diff may be different.
-    planned_sha = state.planned_sha if received.base == stored.base else ""
+    # Plan again after any change, even if a later event undoes it. The changed files may have been
+    # listed in between, and then belong to another head or base branch.
+    is_same_change = (received.sha, received.base) == (stored.sha, stored.base)
+    planned_sha = state.planned_sha if is_same_change else ""
     return replace(state, pull_request=received, before=previous_sha, planned_sha=planned_sha)
 
 

@@ -7,13 +7,18 @@ from pathlib import PurePosixPath
 
 import structlog
 
+from foretell.engine.pull_request.notices import (
+    UNAFFECTED,
+    WAITING,
+    explain_why_not_planned,
+    post_notice,
+)
 from foretell.engine.pull_request.services import (
     PullRequestServices,
     add_reaction,
     fetch_changed_files,
     fetch_merge_base,
     matches_any_file,
-    may_plan_automatically,
     passes_fork_filter,
 )
 from foretell.engine.pull_request.state import PullRequestUpdate, apply_event
@@ -22,13 +27,12 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
 from foretell.engine.store.reports import get_location_id
 from foretell.engine.store.rows import Job, Step
-from foretell.errors import InvalidRequest, NotFound, RateLimited, Unavailable
+from foretell.errors import NotFound, RateLimited, Unavailable
 from foretell.inventory.repository import PATHS_LABEL, READS_LABEL, make_repository
 from foretell.model.digest import digest
 from foretell.model.inventory import Deployment
 from foretell.model.plan import (
     WEBHOOK_KEY_PREFIX,
-    CommitRef,
     DeploymentId,
     Plan,
     PlanReason,
@@ -50,7 +54,7 @@ from foretell.model.revision import COMMIT_KEYS
 DELIVERY_RETENTION = timedelta(days=30)
 """How long webhook deliveries are stored, to detect duplicates. The API ignores older events."""
 RETRY_TIMEOUT = timedelta(hours=1)
-"""How long to retry an event. After that, it's dropped, and the next push starts new plans."""
+"""How long to retry an event during an outage. After that, the next push starts new plans."""
 _RETRY_DELAY = timedelta(seconds=1)
 _NO_DELAY = timedelta(0)
 _log = structlog.get_logger()
@@ -83,24 +87,19 @@ async def pull_request(services: PullRequestServices, pr_or_commit_key: str) -> 
             if not await _handle_deliveries(services, tx, pr_or_commit_key, deliveries):
                 await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, _RETRY_DELAY)])
                 return
-        except (RateLimited, Unavailable) as error:
+        except RateLimited as error:
+            delay = max(error.retry_after, _RETRY_DELAY)
+            await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, delay)])
+            return
+        except Unavailable as error:
             if now - deliveries[0].received_at < RETRY_TIMEOUT:
-                await _schedule_retry(tx, pr_or_commit_key, error)
-                return
+                raise
             _log.error("webhook.given_up", pr_or_commit=pr_or_commit_key, error=error.message)
             # Drop only the oldest event. A later one, such as `closed`, may not need GitHub.
             deliveries = deliveries[:1]
             await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, _RETRY_DELAY)])
         await tx.finish_deliveries(deliveries)
         await tx.prune_pull_requests(now - DELIVERY_RETENTION)
-
-
-async def _schedule_retry(tx: Tx, pr_or_commit_key: str, error: RateLimited | Unavailable) -> None:
-    """Enqueue a retry after the rate limit ends. Reraise Unavailable, so the queue retries."""
-    if isinstance(error, Unavailable):
-        raise error
-    delay = max(error.retry_after, _RETRY_DELAY)
-    await tx.enqueue([Job(Step.PULL_REQUEST, pr_or_commit_key, delay)])
 
 
 def _compute_debounce_delay(
@@ -167,41 +166,93 @@ async def _plan_head(
 ) -> PullRequestState:
     """Plan the head commit if it is new or a comment requests it. Return the updated state.
 
-    Adds a reaction to each comment, unless the `forks` setting forbids a plan.
+    A new head that gets no plan gets a notice. Adds a reaction to each comment, unless the `forks`
+    setting forbids a plan.
     """
-    pull_request, filters = state.pull_request, services.filters
+    pull_request = state.pull_request
     is_new_head = state.planned_sha != pull_request.sha
-    should_autoplan = is_new_head and may_plan_automatically(filters, state)
-    allowed_comments = comments if passes_fork_filter(filters, state) else ()
-    if not should_autoplan and not allowed_comments:
+    if not passes_fork_filter(services.filters, state):
+        comments = ()
+    if not is_new_head and not comments:
         return state
-    repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
-    deployments = await services.repositories.find(tx, repository)
+
+    deployments = await _find_deployments(services, tx, pull_request)
     files = await fetch_changed_files_if_needed(services, pull_request, deployments)
-    autoplanned: Deployments = []
-    if should_autoplan:
-        autoplanned = await _find_deployments_to_plan(services, pull_request, deployments, files)
-    requested_by_comment = [
-        (comment, find_named_deployments(comment, deployments)) for comment in allowed_comments
-    ]
-    commented = [pair for _, requested in requested_by_comment for pair in requested]
-    selected = [pair for pair in deployments if pair in autoplanned or pair in commented]
+    affected: Deployments = []
+    if is_new_head:
+        affected = await _find_deployments_to_plan(services, pull_request, deployments, files)
+    notice = explain_why_not_planned(services.filters, state) if affected else None
+    automatic = [] if notice else affected
+
+    named = [find_named_deployments(comment, deployments) for comment in comments]
+    commented = [pair for requested in named for pair in requested]
+    selected = [pair for pair in deployments if pair in automatic or pair in commented]
+    plans: Sequence[_PlanToSubmit] = []
+    if selected:
+        request = await _make_webhook_request(services, pull_request, deployments)
+        untouched = find_untouched_deployments(deployments, files)
+        plans = _make_plans_to_submit(request, selected, commented=commented, untouched=untouched)
+
+    _log_plans(pull_request, deployments, plans)
+    submitted = await _submit_or_wait(services, tx, state, plans, delivery_id)
+    for comment, requested in zip(comments, named, strict=True):
+        await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
+
+    if not is_new_head:
+        return replace(state, notice=None) if submitted else state
+    if all(pair in selected for pair in affected):
+        notice = None
+    return await _start_check(services, tx, replace(state, notice=notice), deployments, submitted)
+
+
+async def _start_check(
+    services: PullRequestServices,
+    tx: Tx,
+    state: PullRequestState,
+    deployments: Deployments,
+    submitted: Sequence[Plan],
+) -> PullRequestState:
+    """Give a new head its check: `state.notice` if it lacks a plan, or else the plans' result."""
+    if state.notice is None:
+        # The check waits for this state, so report again once it's saved.
+        await tx.enqueue([Job(Step.REPORT, plan.id) for plan in submitted[-1:]])
+        state = replace(
+            state,
+            planned_sha=state.pull_request.sha,
+            planned_deployments=tuple(plan.deployment_id for plan in submitted),
+            notice=None if submitted else UNAFFECTED,
+        )
+
+    # A repository without deployments belongs to no workspace, so nothing may be written there.
+    if state.notice and deployments:
+        workspace_id, _ = deployments[0]
+        await post_notice(services, tx, workspace_id, state.pull_request, state.notice)
+    return state
+
+
+async def _find_deployments(
+    services: PullRequestServices, tx: Tx, pull_request: PullRequest
+) -> Deployments:
+    repository = make_repository(pull_request.host, pull_request.owner, pull_request.repo)
+    return await services.repositories.find(tx, repository)
+
+
+async def _make_webhook_request(
+    services: PullRequestServices, pull_request: PullRequest, deployments: Deployments
+) -> PlanRequest:
     webhook = WebhookContext(
         other_deployment_count=len(deployments) - 1,
-        pull_request_key=make_pr_key(
-            pull_request.host, pull_request.owner, pull_request.repo, pull_request.number
-        ),
-        merge_base=await fetch_merge_base(services, pull_request) if selected else "",
+        pull_request_key=pull_request.key,
+        merge_base=await fetch_merge_base(services, pull_request),
         base_branch=pull_request.base,
         default_branch=pull_request.default_branch,
     )
-    plans = _make_plans_to_submit(
-        replace(make_plan_request(pull_request), webhook=webhook),
-        selected,
-        commented=commented,
-        untouched=find_untouched_deployments(deployments, files),
-    )
-    # Log this even if no deployment refers to the repository.
+    return replace(make_plan_request(pull_request), webhook=webhook)
+
+
+def _log_plans(
+    pull_request: PullRequest, deployments: Deployments, plans: Sequence[_PlanToSubmit]
+) -> None:
     _log.info(
         "webhook.planned",
         pull_request=f"{pull_request.owner}/{pull_request.repo}#{pull_request.number}",
@@ -209,18 +260,22 @@ async def _plan_head(
         deployments=len(deployments),
         planned=len(plans),
     )
-    submitted = await _submit_plans(services, plans, delivery_id)
-    for comment, requested in requested_by_comment:
-        await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
-    is_head_planned = should_autoplan or any(
-        requested == deployments for _, requested in requested_by_comment
-    )
-    if not is_head_planned:
-        return state
-    # The check waits for this state, so report again once it's saved.
-    await tx.enqueue([Job(Step.REPORT, plan.id) for plan in submitted[-1:]])
-    planned_deployments = tuple(plan.deployment_id for plan in submitted)
-    return replace(state, planned_sha=pull_request.sha, planned_deployments=planned_deployments)
+
+
+async def _submit_or_wait(
+    services: PullRequestServices,
+    tx: Tx,
+    state: PullRequestState,
+    plans: Sequence[_PlanToSubmit],
+    delivery_id: str,
+) -> list[Plan]:
+    """Submit the plans. If a limit delays them, give a new head a pending check, and reraise."""
+    try:
+        return await _submit_plans(services, plans, delivery_id)
+    except RateLimited:
+        if state.planned_sha != state.pull_request.sha:
+            await post_notice(services, tx, plans[0].workspace_id, state.pull_request, WAITING)
+        raise
 
 
 async def _find_deployments_to_plan(
@@ -287,7 +342,7 @@ async def _submit_plans(
             )
         except (RateLimited, Unavailable) as error:
             last_error = error
-        except (InvalidRequest, NotFound) as error:
+        except NotFound as error:  # the deployment was just deleted
             _log.warning("webhook.not_planned", deployment=plan.deployment_id, error=error.message)
     if last_error:
         raise last_error
@@ -403,9 +458,7 @@ def make_plan_request(pull_request: PullRequest) -> PlanRequest:
             "git/sha": pull_request.sha,
             "git/branch": pull_request.branch,
         },
-        github=CommitRef(
-            pull_request.owner, pull_request.repo, pull_request.sha, pull_request.number
-        ),
+        github=pull_request.ref,
     )
 
 

@@ -6,6 +6,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Protocol
 
+from foretell.engine.store.reports import CheckNotice
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest
@@ -70,7 +71,8 @@ class PullRequestState:
 
     `before` is the previous head, if an event contained it. `planned_sha` is the head that was
     planned automatically, for `planned_deployments`. `requested_sha` is the head for which a person
-    with write access requested a plan, see `Forks.ON_REQUEST`.
+    with write access requested a plan, see `Forks.ON_REQUEST`. `notice` is the check of a head that
+    has no plan.
     """
 
     pull_request: PullRequest
@@ -78,6 +80,7 @@ class PullRequestState:
     planned_sha: str = ""
     requested_sha: str = ""
     planned_deployments: tuple[DeploymentId, ...] = ()
+    notice: CheckNotice | None = None
 
 
 class PullRequestTx(Protocol):

@@ -5,11 +5,38 @@ This state is stored separately from the plans, because a comment is kept longer
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Protocol
 
-from foretell.model.plan import DeploymentId, Plan, PlanId
-from foretell.model.summary import PlanReport
+from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.model.pull_request import PullRequest
+from foretell.model.summary import Conclusion, PlanReport
+
+
+@dataclass(frozen=True, slots=True)
+class CheckNotice:
+    """The content of a check for a commit that has no plan.
+
+    Attributes:
+        title: Plain text that makes sense alone, because a commit status has no summary.
+        summary: Markdown.
+        conclusion: None keeps the check pending.
+    """
+
+    title: str
+    summary: str
+    conclusion: Conclusion | None
+
+
+@dataclass(frozen=True, slots=True)
+class PostedNotice:
+    """A notice for one head. It owns the check as a plan would, until a newer plan claims that."""
+
+    id: str
+    created_at: datetime
+    workspace_id: WorkspaceId
+    pull_request: PullRequest
+    notice: CheckNotice
 
 
 class Reporter(Protocol):
@@ -20,6 +47,9 @@ class Reporter(Protocol):
 
     async def report_head(self, plan: Plan) -> None:
         """Show all plans that the webhook started for the head of `plan`, the newest of them."""
+
+    async def report_notice(self, posted: PostedNotice) -> None:
+        """Write the check of a head that has no plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +140,7 @@ class ReportTx(Protocol):
     ) -> None: ...
 
     async def claim_check(
-        self, location: ReportLocation, plan: Plan, external_id: str
+        self, location: ReportLocation, plan: Plan | PostedNotice, external_id: str
     ) -> PublishedCheck | None:
         """Make `plan` the owner of a check, and return the check. None if a newer plan owns it."""
 

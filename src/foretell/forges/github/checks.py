@@ -195,7 +195,7 @@ def _convert_to_commit_state(conclusion: Conclusion | None) -> str:
     match conclusion:
         case None:
             return "pending"
-        case Conclusion.FAILURE:
+        case Conclusion.FAILURE | Conclusion.ACTION_REQUIRED:
             return "failure"
         case Conclusion.CANCELED:
             return "error"

@@ -15,16 +15,23 @@ import structlog
 
 from foretell.engine.commit_report import load_head_report
 from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import Lease, PublishedCheck, ReportLocation, get_location_id
+from foretell.engine.store.reports import (
+    Lease,
+    PostedNotice,
+    PublishedCheck,
+    ReportLocation,
+    get_location_id,
+)
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.forges.check_names import (
     choose_deployment_name,
-    make_commit_check_name,
+    identify_head_check,
     make_external_id,
     make_plan_check_name,
     make_target_check_names,
 )
 from foretell.forges.comment import CommentWriter, make_marker
+from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.checks import (
     REMOVED_TARGET_CHECK,
     SUPERSEDED_CHECK,
@@ -35,7 +42,7 @@ from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
-from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
+from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.rollup import TargetRollup, group_parts
 from foretell.model.summary import PlanReport, summarize
 from foretell.report.markdown.check import (
@@ -56,7 +63,6 @@ from foretell.system.ids import new_id
 LEASE_TIMEOUT = timedelta(minutes=3)
 """A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _FOOTER = "*See the plans in Foretell for more.*"
-_SCOPE_DIGITS = 16
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
 _PLACEHOLDER_DIGEST = "begun"
 """Stored in place of the comment's digest while the comment is being created."""
@@ -128,6 +134,30 @@ class GithubReporter:
             if head.is_complete:
                 await writer.write_head_check(make_commit_check(head.report))
 
+    async def report_notice(self, posted: PostedNotice) -> None:
+        """Write the check of a head that has no plan.
+
+        This needs no lease: the caller has locked the pull request, and no plan writes the check.
+        """
+        pull = posted.pull_request
+        location = ReportLocation(
+            deployment_id=DeploymentId(posted.workspace_id),
+            owner=pull.owner,
+            repo=pull.repo,
+            pr_number=pull.ref.pr_number,
+            commit=pull.sha,
+        )
+        external_id, name = identify_head_check(
+            self._options.prefix, posted.workspace_id, pull.base, pull.default_branch
+        )
+        async with self._store.begin() as tx:
+            previous = await tx.claim_check(location, posted, external_id)
+
+        if previous is not None:
+            notice = posted.notice
+            check = CheckContent(notice.title, notice.summary, "", notice.conclusion)
+            await _CheckPublisher(self._store, self._github, location).write(previous, name, check)
+
     def _make_url(self, report: PlanReport) -> str:
         """Return the URL of a plan's page, or "" if the server has no public URL."""
         path = make_page_path(report.workspace, report.deployment_slug, report.id)
@@ -183,6 +213,25 @@ class GithubReporter:
         finally:
             async with self._store.begin() as tx:
                 await tx.release_lease(location, writer_id)
+
+
+@dataclass(frozen=True, slots=True)
+class _CheckPublisher:
+    """Writes checks to GitHub, and stores their state."""
+
+    store: Store
+    github: Github
+    location: ReportLocation
+
+    async def write(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
+        repository = GithubRepository(self.location.owner, self.location.repo)
+        writer = make_check_writer(self.github, repository)
+        written = await _suppress_permanent_errors(
+            writer.write(previous, name, check), f"check {name}"
+        )
+        if written is not None and written != previous:
+            async with self.store.begin() as tx:
+                await tx.save_check(self.location, written)
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,15 +292,11 @@ class _PlanWriter:
             await self._complete_removed_target_checks()
 
     async def write_head_check(self, check: CheckContent) -> None:
-        """Write the one check for all deployments.
-
-        A check belongs to a commit. So its name has the base branch, unless that's the default one.
-        Otherwise, a pull request into the author's own branch could replace a failed check.
-        """
+        """Write the one check for all deployments."""
         webhook = self.plan.request.webhook
-        scope = "" if webhook.base_branch == webhook.default_branch else webhook.base_branch
-        external_id = f"{self.location.deployment_id}/{digest('scope1', scope)[-_SCOPE_DIGITS:]}"
-        name = make_commit_check_name(self.options.prefix, scope)
+        external_id, name = identify_head_check(
+            self.options.prefix, self.plan.workspace_id, webhook.base_branch, webhook.default_branch
+        )
         await self._claim_and_write_check(external_id, name, check)
 
     async def _claim_and_write_check(
@@ -289,13 +334,7 @@ class _PlanWriter:
             await self._write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def _write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
-        writer = make_check_writer(self.github, self.head.repository)
-        written = await _suppress_permanent_errors(
-            writer.write(previous, name, check), f"check {name}"
-        )
-        if written is not None and written != previous:
-            async with self.store.begin() as tx:
-                await tx.save_check(self.location, written)
+        await _CheckPublisher(self.store, self.github, self.location).write(previous, name, check)
 
     def _make_checks(self, report: PlanReport) -> list[tuple[str, str, CheckContent]]:
         """Return the external id, name and content of each check to write."""

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
-from foretell.engine.store.reports import Lease, PublishedCheck, ReportLocation
+from foretell.engine.store.reports import Lease, PostedNotice, PublishedCheck, ReportLocation
 from foretell.model.plan import Plan, PlanId, WorkspaceId
 from foretell.model.pull_request import CheckRerequested, Event, PlanComment, PullRequestEvent
 from foretell.server.store.codec import decode, dump
@@ -160,7 +160,7 @@ class Reports(Session):
         await self.execute("save_comment", params)
 
     async def claim_check(
-        self, location: ReportLocation, plan: Plan, external_id: str
+        self, location: ReportLocation, plan: Plan | PostedNotice, external_id: str
     ) -> PublishedCheck | None:
         params = {
             **_make_location_params(location),
@@ -216,5 +216,5 @@ def _make_lease_params(
     return {**_make_location_params(location), "writer_id": writer_id, "ttl": ttl}
 
 
-def _make_plan_params(plan: Plan) -> Mapping[str, Any]:
+def _make_plan_params(plan: Plan | PostedNotice) -> Mapping[str, Any]:
     return {"plan_id": plan.id, "plan_created_at": plan.created_at}

@@ -126,6 +126,7 @@ class Tasks:
             clock=self.clock,
             submit_plan=self._submit_plan,
             filters=self.pull_request_filters,
+            reporters=self.reporters,
             retention=self.limits.retention,
         )
         await pull_request(services, id)

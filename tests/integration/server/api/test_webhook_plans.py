@@ -613,14 +613,14 @@ async def test_rate_limited_plans_are_retried_without_duplicates(webhook: Webhoo
     ]
 
 
-async def test_rate_limited_plans_are_dropped_after_an_hour(webhook: WebhookHarness) -> None:
+async def test_rate_limited_plans_are_never_dropped(webhook: WebhookHarness) -> None:
     webhook.limits = PlanLimits(workspace_per_minute=0)
     await webhook.deliver(webhook.pull.event("opened"))
     webhook.api.clock.ahead = timedelta(hours=1)
     await webhook.run_step()
     webhook.limits = PlanLimits()
     await webhook.run_step()
-    assert await webhook.plan_states() == []
+    assert await webhook.plan_states() == [("front", webhook.pull.sha[:6], "computing")]
 
 
 async def test_dropping_an_event_keeps_the_later_ones(

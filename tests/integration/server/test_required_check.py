@@ -1,0 +1,98 @@
+"""Every pull request gets a check that concludes, so that branch protection can require it."""
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.engine.pull_request.notices import WAITING
+from tests.hosted_repository import WEB, HostedRepository, host_repository, make_config_map
+
+FILES = {"app/theme.yaml": make_config_map("theme")}
+CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
+README = {"README.md": "Shop"}
+
+
+@pytest.fixture
+def settings() -> dict[str, Any]:
+    return {}
+
+
+@pytest.fixture
+async def shop(
+    database: str, tmp_path: Path, settings: dict[str, Any]
+) -> AsyncIterator[HostedRepository]:
+    settings = {"github_drafts": False, "github_paths": ("app/",), **settings}
+    async with host_repository(database, tmp_path, FILES, **settings) as shop:
+        await shop.apply_agent("manifests", {"path": "app"})
+        yield shop
+
+
+async def count_plans(shop: HostedRepository) -> int:
+    return len((await shop.server.client.get(f"{WEB}/plans")).json()["plans"])
+
+
+async def test_a_change_outside_the_paths_passes_without_a_plan(shop: HostedRepository) -> None:
+    fork = await shop.open({"LICENSE": "MIT"}, head_repo=2)
+    for pull in (await shop.open(README), fork):
+        check = await shop.wait_for_check(pull.sha)
+        assert (check.name, check.conclusion) == ("foretell / plan", "success")
+    assert await count_plans(shop) == 0
+    assert not shop.server.github.comments
+
+
+@pytest.mark.parametrize(
+    ("settings", "fields", "advice"),
+    [
+        ({}, {"draft": True}, "ready for review"),
+        ({"github_labels": ("deploy",)}, {}, "add the label deploy"),
+        ({"github_forks": "on-request"}, {"head_repo": 2}, "ask a maintainer"),
+    ],
+)
+async def test_an_unplanned_change_requires_action_until_it_is_planned(
+    shop: HostedRepository, fields: dict[str, Any], advice: str
+) -> None:
+    pull = await shop.open(CHANGE, **fields)
+    notice = await shop.wait_for_check(pull.sha)
+    assert notice.conclusion == "action_required"
+    assert advice in notice.output["title"]
+
+    await shop.deliver(pull.comment("foretell plan"), "issue_comment")
+
+    check = await shop.wait_for_check(pull.sha, after=notice)
+    assert (check.name, check.conclusion) == (notice.name, "neutral")
+
+
+async def test_the_files_of_a_newer_head_do_not_make_a_commit_pass(shop: HostedRepository) -> None:
+    harmless = await shop.open(README, head_repo=2)
+    await shop.wait_for_check(harmless.sha)
+
+    harmful = replace(shop.propose(CHANGE), number=harmless.number, head_repo=2)
+    harmful.update()
+    await shop.deliver(harmful.event("synchronize", before=harmless.sha), "pull_request")
+
+    assert (await shop.wait_for_check(harmful.sha)).conclusion == "action_required"
+
+
+async def test_a_fork_cannot_replace_the_check_of_a_planned_commit(shop: HostedRepository) -> None:
+    pull = await shop.open(CHANGE)
+    check = await shop.wait_for_check(pull.sha)
+
+    await shop.announce(replace(pull, number=2, head_repo=2), "opened")
+    await shop.wait_for_events()
+
+    assert await shop.wait_for_check(pull.sha) is check
+
+
+@pytest.mark.parametrize("settings", [{"workspace_plans_per_minute": 1}])
+async def test_a_plan_that_waits_for_capacity_has_a_pending_check(shop: HostedRepository) -> None:
+    await shop.server.plan(WEB, {"tag": "main"})
+
+    await shop.open(CHANGE)
+
+    checks = shop.server.github.checks
+    await shop.wait_until(lambda: bool(checks))
+    (check,) = checks.values()
+    assert (check.status, check.output["title"]) == ("in_progress", WAITING.title)
