@@ -29,6 +29,7 @@ class PullRequest:
     is_fork: bool = False
     labels: tuple[str, ...] = ()
     default_branch: str = ""
+    is_merged: bool = False
 
     @property
     def key(self) -> str:

@@ -96,3 +96,19 @@ async def test_a_plan_that_waits_for_capacity_has_a_pending_check(shop: HostedRe
     await shop.wait_until(lambda: bool(checks))
     (check,) = checks.values()
     assert (check.status, check.output["title"]) == ("in_progress", WAITING.title)
+
+
+@pytest.mark.parametrize("is_merged", [True, False])
+async def test_only_a_merged_pull_request_keeps_its_plan(
+    shop: HostedRepository, is_merged: bool
+) -> None:
+    pull = await shop.open(CHANGE)
+    await shop.wait_for_check(pull.sha)
+    (before,) = (await shop.server.client.get(f"{WEB}/plans")).json()["plans"]
+
+    pull.update(state="closed", merged=is_merged)
+    await shop.announce(pull, "closed")
+    await shop.wait_for_events()
+
+    (after,) = (await shop.server.client.get(f"{WEB}/plans")).json()["plans"]
+    assert (after["expiresAt"] == before["expiresAt"]) is is_merged

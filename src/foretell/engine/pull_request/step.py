@@ -152,8 +152,8 @@ async def _update_pull_request(
         await _supersede_outdated_plans(services, tx, state.pull_request)
     else:
         state = replace(update.state, planned_sha="", requested_sha="")
-        for plan in await _list_current_plans(tx, state.pull_request):
-            await _stop_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
+        plans = await _list_current_plans(tx, state.pull_request)
+        await _close_plans(services, tx, state.pull_request, plans)
     await tx.save_pull_request_state(pr_key, state, services.clock.now())
 
 
@@ -370,6 +370,17 @@ async def _list_current_plans(
     return await tx.list_plans_of_pull_request(
         owner, repo, number, key_prefix=idempotency_key_prefix
     )
+
+
+async def _close_plans(
+    services: PullRequestServices, tx: Tx, pull_request: PullRequest, plans: Sequence[Plan]
+) -> None:
+    """Stop the plans of a closed pull request. A merged one keeps its results until they expire."""
+    for plan in plans:
+        if pull_request.is_merged and plan.status is PlanStatus.COMPLETED:
+            await tx.mark_superseded(plan.id, plan.expires_at)
+        else:
+            await _stop_plan(services, tx, plan, PlanReason.CANCELED, "the pull request was closed")
 
 
 async def _stop_plan(

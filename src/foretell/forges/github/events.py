@@ -141,6 +141,7 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
         base=_read_string(payload, "base.ref"),
         updated_at=_read_time(payload, "updated_at"),
         is_open=_read_string(payload, "state") == "open",
+        is_merged=_read_bool(payload, "merged"),
         is_draft=_read_bool(payload, "draft"),
         is_fork=head_id != base_id,
         default_branch=_read_string(payload, "base.repo.default_branch"),

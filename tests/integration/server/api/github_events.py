@@ -36,6 +36,7 @@ class Pull:
     sha: str = field(default_factory=lambda: make_sha(0))
     state: str = "open"
     draft: bool = False
+    merged: bool = False
     labels: tuple[str, ...] = ()
     head_repo: int | None = 1
     base: str = "main"
@@ -63,6 +64,7 @@ class Pull:
             "number": self.number,
             "state": self.state,
             "draft": self.draft,
+            "merged": self.merged,
             "title": "Closes #1 @everyone",
             "labels": [{"id": 1, "name": name} for name in self.labels],
             "updated_at": self.at.isoformat().replace("+00:00", "Z"),
