@@ -102,6 +102,30 @@ class HostedRepository:
         pull.update(sha=git("rev-parse", "HEAD"))
         await self.announce(pull, "synchronize", before=before)
 
+    async def enqueue(self, pull: Pull, behind: str = "main") -> str:
+        """Add the pull request to the merge queue, and return the head of its merge group."""
+        git = self.branches.git
+        parent = git("rev-parse", behind)
+        branch = f"gh-readonly-queue/main/pr-{pull.number}-{parent}"
+        git("checkout", "-b", branch, parent)
+        git("merge", "--no-ff", "--no-edit", pull.sha)
+        head = git("rev-parse", "HEAD")
+
+        self.server.github.repo(REPOSITORY).branches[branch] = head
+        await self.announce_group(pull, head, "checks_requested")
+        return head
+
+    async def announce_group(self, pull: Pull, head: str, action: str) -> None:
+        parent = self.branches.git("rev-parse", f"{head}^")
+        group = {
+            "head_sha": head,
+            "head_ref": f"refs/heads/gh-readonly-queue/main/pr-{pull.number}-{parent}",
+            "base_sha": parent,
+            "base_ref": "refs/heads/main",
+        }
+        event = {"action": action, "merge_group": group, "repository": pull.repository()}
+        await self.deliver(event, "merge_group")
+
     async def announce(self, pull: Pull, action: str, **extra: Any) -> None:
         """Store the state of the pull request on GitHub, and deliver its event."""
         fork = "" if pull.head_repo == 1 else FORK

@@ -65,6 +65,7 @@ class WebhookContext:
     head share one comment and one check. `merge_base` is the commit at which the head left
     `base_branch`, or "" if it's unknown. `is_requested` means that a comment asked for this plan.
     `is_untouched` means that the pull request changes none of the deployment's files.
+    For a merge group, `queued_heads` has the head commit of each pull request in it, by its key.
     """
 
     other_deployment_count: int | None = None
@@ -74,6 +75,7 @@ class WebhookContext:
     default_branch: str = ""
     is_requested: bool = False
     is_untouched: bool = False
+    queued_heads: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     @property
     def repository_url(self) -> str:

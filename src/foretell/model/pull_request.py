@@ -14,6 +14,9 @@ class PullRequest:
 
     `updated_at` has a resolution of one second, so two states can have the same time. `is_fork` is
     true if the head is in another repository than the base, or in a deleted one.
+
+    With `is_merge_group`, this is the pull request's entry in a merge queue. `sha` and `branch` are
+    then the queue's, and also contain the pull requests ahead of it.
     """
 
     host: str
@@ -30,16 +33,19 @@ class PullRequest:
     labels: tuple[str, ...] = ()
     default_branch: str = ""
     is_merged: bool = False
+    is_merge_group: bool = False
 
     @property
     def key(self) -> str:
         """The key under which its state is stored, and its events are queued."""
-        return make_pr_key(self.host, self.owner, self.repo, self.number)
+        key = make_pr_key(self.host, self.owner, self.repo, self.number)
+        return f"{key}@{self.sha}" if self.is_merge_group else key
 
     @property
     def ref(self) -> CommitRef:
-        """Where its plans are reported."""
-        return CommitRef(self.owner, self.repo, self.sha, self.number)
+        """Where its plans are reported. A merge group gets a check, but no comment."""
+        number = None if self.is_merge_group else self.number
+        return CommitRef(self.owner, self.repo, self.sha, number)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +94,29 @@ class CheckRerequested:
     external_id: str = ""
 
 
-Event: TypeAlias = PullRequestEvent | PlanComment | CheckRerequested
+@dataclass(frozen=True, slots=True)
+class MergeGroupEvent:
+    """A merge queue has created a group, or has destroyed it if `group.is_open` is false."""
+
+    group: PullRequest
+    parent_sha: str
+
+
+@dataclass(frozen=True, slots=True)
+class QueueEntry:
+    """A pull request in a merge queue, whose group was built on the commit `parent_sha`."""
+
+    number: int
+    parent_sha: str
+
+
+Event: TypeAlias = PullRequestEvent | MergeGroupEvent | PlanComment | CheckRerequested
 
 
 def get_pr_or_commit_key(event: Event) -> str:
     """Return the key of an event's pull request or commit. Events with equal keys run serially."""
     match event:
-        case PullRequestEvent(pull_request=pull):
+        case PullRequestEvent(pull_request=pull) | MergeGroupEvent(group=pull):
             return pull.key
         case PlanComment():
             return make_pr_key(event.host, event.owner, event.repo, event.number)

@@ -112,3 +112,61 @@ async def test_only_a_merged_pull_request_keeps_its_plan(
 
     (after,) = (await shop.server.client.get(f"{WEB}/plans")).json()["plans"]
     assert (after["expiresAt"] == before["expiresAt"]) is is_merged
+
+
+async def test_a_merge_group_is_planned_with_the_changes_ahead_of_it(
+    shop: HostedRepository,
+) -> None:
+    change = await shop.open(CHANGE)
+    readme = await shop.open(README)
+    await shop.wait_for_check(change.sha)
+
+    alone = await shop.enqueue(readme)
+    behind = await shop.enqueue(readme, behind=await shop.enqueue(change))
+
+    assert (await shop.wait_for_check(alone)).conclusion == "success"
+    check = await shop.wait_for_check(behind)
+    assert (check.name, check.conclusion) == ("foretell / plan", "neutral")
+    assert "red → blue" in check.output["title"]
+    (comment,) = shop.server.github.comments.values()
+    assert change.sha[:7] in comment.body
+
+
+@pytest.mark.parametrize("settings", [{"github_forks": "on-request"}])
+@pytest.mark.parametrize("is_requested", [True, False])
+async def test_a_merge_group_needs_permission_for_each_fork(
+    shop: HostedRepository, is_requested: bool
+) -> None:
+    fork = await shop.open(CHANGE, head_repo=2)
+    if is_requested:
+        await shop.deliver(fork.comment("foretell plan"), "issue_comment")
+    await shop.wait_for_events()
+
+    group = await shop.enqueue(await shop.open(README), behind=await shop.enqueue(fork))
+
+    check = await shop.wait_for_check(group)
+    assert check.conclusion == ("neutral" if is_requested else "action_required")
+    assert bool(await count_plans(shop)) is is_requested
+
+
+async def test_a_merge_group_with_an_unknown_commit_is_not_planned(shop: HostedRepository) -> None:
+    readme = await shop.open(README)
+
+    group = await shop.enqueue(readme, behind=shop.propose(CHANGE).sha)
+
+    assert (await shop.wait_for_check(group)).conclusion == "action_required"
+
+
+async def test_only_a_destroyed_merge_group_is_canceled(shop: HostedRepository) -> None:
+    await shop.apply_agent("test-runner", {"delay": 1, "pendingRounds": 1000})
+    checks = shop.server.github.checks.values()
+    first = await shop.enqueue(await shop.open(CHANGE))
+    await shop.wait_until(lambda: any(check.head_sha == first for check in checks))
+    readme = await shop.open(README)
+    second = await shop.enqueue(readme, behind=first)
+    await shop.wait_until(lambda: any(check.head_sha == second for check in checks))
+
+    await shop.announce_group(readme, second, "destroyed")
+
+    assert (await shop.wait_for_check(second)).conclusion == "cancelled"
+    assert [check.conclusion for check in checks if check.head_sha == first] == [None]

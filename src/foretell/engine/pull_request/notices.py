@@ -4,6 +4,9 @@ GitHub accepts the conclusions `neutral` and `skipped` as passing. So a commit t
 didn't get one concludes as `action_required`.
 """
 
+from collections.abc import Sequence
+from dataclasses import replace
+
 from foretell.engine.pull_request.services import (
     PullRequestServices,
     is_trigger_label,
@@ -46,6 +49,12 @@ _FORBIDDEN_FORK = CheckNotice(
     "`FORETELL_GITHUB_FORKS=on-request`.",
     Conclusion.ACTION_REQUIRED,
 )
+_UNKNOWN_GROUP = CheckNotice(
+    "Not planned: add the pull request to the merge queue again",
+    "Foretell can't list the pull requests of this merge group. If that happens again, give its "
+    "GitHub credentials read access to *Contents*.",
+    Conclusion.ACTION_REQUIRED,
+)
 
 
 def explain_why_not_planned(
@@ -54,7 +63,7 @@ def explain_why_not_planned(
     """Return the notice of the filter that prevents an automatic plan, or None if none does."""
     pull_request = state.pull_request
     if not passes_fork_filter(filters, state):
-        return _FORBIDDEN_FORK if filters.forks is Forks.OFF else _UNAPPROVED_FORK
+        return _choose_fork_notice(filters)
     if pull_request.is_draft and not filters.drafts:
         return _DRAFT
     if filters.labels and not any(is_trigger_label(filters, name) for name in pull_request.labels):
@@ -64,6 +73,24 @@ def explain_why_not_planned(
             Conclusion.ACTION_REQUIRED,
         )
     return None
+
+
+def explain_why_group_not_planned(
+    filters: PullRequestFilters, members: Sequence[PullRequestState] | None
+) -> CheckNotice | None:
+    """Return a notice unless the `forks` setting permits each pull request of a merge group."""
+    if members is None:
+        return _UNKNOWN_GROUP
+    for member in members:
+        if not passes_fork_filter(filters, member):
+            notice = _choose_fork_notice(filters)
+            cause = f"This merge group contains #{member.pull_request.number}, from a fork."
+            return replace(notice, summary=f"{cause} {notice.summary}")
+    return None
+
+
+def _choose_fork_notice(filters: PullRequestFilters) -> CheckNotice:
+    return _FORBIDDEN_FORK if filters.forks is Forks.OFF else _UNAPPROVED_FORK
 
 
 async def post_notice(

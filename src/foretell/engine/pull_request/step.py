@@ -7,9 +7,11 @@ from pathlib import PurePosixPath
 
 import structlog
 
+from foretell.engine.pull_request.merge_group import find_members
 from foretell.engine.pull_request.notices import (
     UNAFFECTED,
     WAITING,
+    explain_why_group_not_planned,
     explain_why_not_planned,
     post_notice,
 )
@@ -43,6 +45,7 @@ from foretell.model.plan import (
 )
 from foretell.model.pull_request import (
     CheckRerequested,
+    MergeGroupEvent,
     PlanComment,
     PullRequest,
     PullRequestEvent,
@@ -123,6 +126,11 @@ async def _handle_deliveries(
     services: PullRequestServices, tx: Tx, pr_or_commit_key: str, deliveries: Sequence[Delivery]
 ) -> bool:
     """Handle the events of one pull request or commit. Returns False if a retry is needed."""
+    newest = deliveries[-1]
+    if isinstance(newest.event, MergeGroupEvent):
+        await _update_merge_group(services, tx, newest.event, newest.id)
+        return True
+
     reruns = [item.event for item in deliveries if isinstance(item.event, CheckRerequested)]
     if len(reruns) < len(deliveries):
         await _update_pull_request(services, tx, pr_or_commit_key, deliveries)
@@ -142,7 +150,7 @@ async def _update_pull_request(
     """
     update = PullRequestUpdate(await tx.get_pull_request_state(pr_key))
     for delivery in deliveries:
-        if not isinstance(delivery.event, CheckRerequested):
+        if isinstance(delivery.event, PullRequestEvent | PlanComment):
             update = await apply_event(services, update, delivery.event)
     if update.state is None:
         return
@@ -205,6 +213,53 @@ async def _plan_head(
     return await _start_check(services, tx, replace(state, notice=notice), deployments, submitted)
 
 
+async def _update_merge_group(
+    services: PullRequestServices, tx: Tx, event: MergeGroupEvent, delivery_id: str
+) -> None:
+    """Plan a new merge group, or stop the plans of a destroyed one."""
+    group = event.group
+    if group.is_open:
+        state = await _plan_merge_group(services, tx, event, delivery_id)
+    else:
+        state = PullRequestState(group)
+        await _close_plans(services, tx, group, await _lock_plans_of_group(tx, group))
+    await tx.save_pull_request_state(group.key, state, services.clock.now())
+
+
+async def _plan_merge_group(
+    services: PullRequestServices, tx: Tx, event: MergeGroupEvent, delivery_id: str
+) -> PullRequestState:
+    """Plan the deployments that any of the group's pull requests affects. Return its state."""
+    group = event.group
+    deployments = await _find_deployments(services, tx, group)
+    members = await find_members(services, tx, event) if deployments else []
+    pull_requests = [member.pull_request for member in members or ()]
+
+    affected = list(deployments) if members is None else []
+    for member in pull_requests:
+        files = await fetch_changed_files_if_needed(services, member, deployments)
+        changed = select_changed_deployments(services.filters, deployments, files)
+        affected += [pair for pair in changed if pair not in affected]
+    notice = explain_why_group_not_planned(services.filters, members) if affected else None
+
+    plans: Sequence[_PlanToSubmit] = []
+    if affected and notice is None:
+        request = await _make_webhook_request(services, group, deployments, pull_requests)
+        plans = _make_plans_to_submit(request, affected, commented=[], untouched=[])
+
+    _log_plans(group, deployments, plans)
+    state = PullRequestState(group, notice=notice)
+    submitted = await _submit_or_wait(services, tx, state, plans, delivery_id)
+    return await _start_check(services, tx, state, deployments, submitted)
+
+
+async def _lock_plans_of_group(tx: Tx, group: PullRequest) -> list[Plan]:
+    plans = await tx.list_plans_of_commit(group.owner, group.repo, group.sha)
+    ids = [plan.id for plan in plans if plan.request.webhook.pull_request_key == group.key]
+    locked = [await tx.get_plan(id, lock=True) for id in ids]
+    return [plan for plan in locked if plan]
+
+
 async def _start_check(
     services: PullRequestServices,
     tx: Tx,
@@ -238,7 +293,10 @@ async def _find_deployments(
 
 
 async def _make_webhook_request(
-    services: PullRequestServices, pull_request: PullRequest, deployments: Deployments
+    services: PullRequestServices,
+    pull_request: PullRequest,
+    deployments: Deployments,
+    queued: Sequence[PullRequest] = (),
 ) -> PlanRequest:
     webhook = WebhookContext(
         other_deployment_count=len(deployments) - 1,
@@ -246,6 +304,7 @@ async def _make_webhook_request(
         merge_base=await fetch_merge_base(services, pull_request),
         base_branch=pull_request.base,
         default_branch=pull_request.default_branch,
+        queued_heads={member.key: member.sha for member in queued},
     )
     return replace(make_plan_request(pull_request), webhook=webhook)
 

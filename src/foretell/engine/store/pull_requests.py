@@ -9,7 +9,7 @@ from typing import Protocol
 from foretell.engine.store.reports import CheckNotice
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
-from foretell.model.pull_request import Event, PullRequest
+from foretell.model.pull_request import Event, PullRequest, QueueEntry
 
 
 class Reaction(StrEnum):
@@ -39,6 +39,11 @@ class Forge(Protocol):
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:
         """Return the tip of a branch and its merge base with `sha`. None if they have none."""
+
+    async def list_merge_queue(
+        self, owner: str, repo: str, branch: str
+    ) -> Mapping[str, QueueEntry]:
+        """Return the entries of a branch's merge queue, by the head commit of their group."""
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         """Return whether the person may push to the repository."""

@@ -4,7 +4,6 @@ Source: GitHub Actions docs, "Variables reference" and "Events that trigger work
 """
 
 import json
-import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -22,6 +21,7 @@ from foretell.forges.github.checks import make_check_writer
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.connection import open_github
+from foretell.forges.github.events import parse_queue_branch
 from foretell.forges.github.history import GithubHistory, read_login
 from foretell.forges.github.issues import GithubIssues
 from foretell.forges.history import MergeHistory
@@ -31,9 +31,6 @@ from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
 from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
-
-_QUEUE_BRANCH = re.compile(r"/pr-(\d+)-[0-9a-f]+\Z")
-"""The end of `gh-readonly-queue/BRANCH/pr-NUMBER-SHA`."""
 
 
 def read_event(environ: Mapping[str, str]) -> Any:
@@ -122,10 +119,10 @@ def read_workflow_trigger(environ: Mapping[str, str]) -> JobTrigger:
 
 def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:
     """Return a job that plans a pull request together with those ahead of it in a merge queue."""
-    number = _QUEUE_BRANCH.search(group["head_ref"])
-    if not number:
+    entry = parse_queue_branch(group["head_ref"])
+    if entry is None:
         raise InvalidRequest(f"the merge queue's branch {group['head_ref']} names no pull request")
-    ref = CommitRef(repository.owner, repository.name, group["head_sha"], int(number[1]))
+    ref = CommitRef(repository.owner, repository.name, group["head_sha"], entry.number)
     branch = group["base_ref"].removeprefix("refs/heads/")
     return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True, target_branch=branch)
 

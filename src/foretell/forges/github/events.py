@@ -8,16 +8,18 @@ bodies.
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.model.pull_request import (
     CheckRerequested,
     Event,
+    MergeGroupEvent,
     PlanComment,
     PullRequest,
     PullRequestEvent,
+    QueueEntry,
 )
 from foretell.text.nested import get_dotted
 from foretell.text.urls import parse_url
@@ -36,6 +38,8 @@ _HANDLED_ACTIONS = frozenset(
 )
 _NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}\Z")
 _SHA = re.compile(r"([0-9a-f]{40}|[0-9a-f]{64})\Z")
+_QUEUE_BRANCH = re.compile(r"/pr-(?P<number>\d+)-(?P<parent>[0-9a-f]+)\Z")
+_UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
 _DEPLOYMENT = r"[^\s`\"'-][^\s`\"']{0,199}"
 _COMMAND = re.compile(r"foretell\s+plan(?P<options>(?:\s.*)?)\Z", re.IGNORECASE)
@@ -59,22 +63,22 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
     """
     action = payload.get("action")
     match name, action:
-        case "pull_request", str() if action in _HANDLED_ACTIONS:
+        case "pull_request", str() if action in _HANDLED_ACTIONS or _is_relevant_edit(payload):
             return _parse_pull_request_event(payload, action)
-        case "pull_request", "edited" if get_dotted(payload, "changes.base"):
-            return _parse_pull_request_event(payload, "edited")
+        case "merge_group", "checks_requested" | "destroyed":
+            return _parse_merge_group_event(payload)
         case "issue_comment", "created":
             return _parse_comment(payload)
         case "check_run", "rerequested":
-            # The check runs of other apps have no external id.
-            external_id = get_dotted(payload, "check_run.external_id")
-            if not external_id or not isinstance(external_id, str):
-                return None
-            return _parse_rerun(payload, "check_run.head_sha", external_id)
+            return _parse_check_run_rerun(payload)
         case "check_suite", "rerequested":
             return _parse_rerun(payload, "check_suite.head_sha", "")
         case _:
             return None
+
+
+def _is_relevant_edit(payload: Mapping[str, Any]) -> bool:
+    return payload["action"] == "edited" and bool(get_dotted(payload, "changes.base"))
 
 
 def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
@@ -85,6 +89,36 @@ def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRe
         label=_read_string(payload, "label.name") if action == "labeled" else "",
         sender=_read_string(payload, "sender.login"),
     )
+
+
+def _parse_merge_group_event(payload: Mapping[str, Any]) -> MergeGroupEvent:
+    branch = _read_string(payload, "merge_group.head_ref").removeprefix("refs/heads/")
+    entry = parse_queue_branch(branch)
+    if entry is None:
+        raise _make_field_error("merge_group.head_ref", "gh-readonly-queue/BRANCH/pr-NUMBER-SHA")
+
+    host, owner, repo = _read_repository(payload)
+    group = PullRequest(
+        host=host,
+        owner=owner,
+        repo=repo,
+        number=entry.number,
+        sha=_read_sha(payload, "merge_group.head_sha"),
+        branch=branch,
+        base=_read_string(payload, "merge_group.base_ref").removeprefix("refs/heads/"),
+        default_branch=_read_string(payload, "repository.default_branch"),
+        updated_at=_UNKNOWN_TIME,
+        is_open=payload["action"] != "destroyed",
+        is_merged=payload.get("reason") == "merged",
+        is_merge_group=True,
+    )
+    return MergeGroupEvent(group, _read_sha(payload, "merge_group.base_sha"))
+
+
+def parse_queue_branch(name: str) -> QueueEntry | None:
+    """Parse `gh-readonly-queue/BRANCH/pr-NUMBER-PARENT_SHA`. Return None for any other name."""
+    match = _QUEUE_BRANCH.search(name)
+    return QueueEntry(int(match["number"]), match["parent"]) if match else None
 
 
 def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
@@ -107,6 +141,14 @@ def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
         deployments=command.deployments,
         has_valid_options=command.has_valid_options,
     )
+
+
+def _parse_check_run_rerun(payload: Mapping[str, Any]) -> CheckRerequested | None:
+    # The check runs of other apps have no external id.
+    external_id = get_dotted(payload, "check_run.external_id")
+    if not external_id or not isinstance(external_id, str):
+        return None
+    return _parse_rerun(payload, "check_run.head_sha", external_id)
 
 
 def _parse_rerun(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:

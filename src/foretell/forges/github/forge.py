@@ -1,5 +1,6 @@
 """Read pull requests from GitHub: their state, files and heads, and users' permissions."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import quote
@@ -8,11 +9,11 @@ from foretell.engine.store.pull_requests import Reaction
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
-from foretell.forges.github.events import parse_pull_request
+from foretell.forges.github.events import parse_pull_request, parse_queue_branch
 from foretell.forges.github.history import has_write_access
 from foretell.model.context import TargetBranch
 from foretell.model.plan import CommitRef
-from foretell.model.pull_request import PullRequest
+from foretell.model.pull_request import PullRequest, QueueEntry
 
 MAX_LISTED_FILES = 3000
 """The maximum number of files that GitHub lists (REST docs, "List pull requests files")."""
@@ -57,6 +58,17 @@ class GithubForge:
             return None
         tip = comparison.get("base_commit", {}).get("sha", "")
         return TargetBranch(branch, comparison["merge_base_commit"]["sha"], tip)
+
+    async def list_merge_queue(
+        self, owner: str, repo: str, branch: str
+    ) -> Mapping[str, QueueEntry]:
+        """Read the queue from its temporary branches (REST docs, "List matching references")."""
+        path = f"git/matching-refs/heads/gh-readonly-queue/{quote(branch)}/pr-"
+        entries = {}
+        async for ref in self._github.paginate(GithubRepository(owner, repo), path):
+            if entry := parse_queue_branch(ref["ref"]):
+                entries[ref["object"]["sha"]] = entry
+        return entries
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         return await has_write_access(self._github, GithubRepository(owner, repo), login)

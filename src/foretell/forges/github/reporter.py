@@ -194,6 +194,8 @@ class GithubReporter:
         if plan.request.webhook.other_deployment_count is None:
             _log.warning("report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE)
             return None
+        if plan.request.webhook.queued_heads:  # a merge group never gets a newer head
+            return HeadCommit(GithubRepository(ref.owner, ref.repo), None, ref.sha)
         async with self._store.begin() as tx:
             reported_sha = await tx.get_reported_commit(plan)
         return await _suppress_permanent_errors(find_head(self._github, ref, reported_sha), "head")

@@ -65,7 +65,7 @@ async def receive_event(
     event_name: Annotated[str, Header(alias="X-GitHub-Event")] = "",
     delivery_id: Annotated[str, Header(alias="X-GitHub-Delivery")] = "",
 ) -> Response:
-    """Handles GitHub's `pull_request`, `issue_comment`, `check_run` and `check_suite` events.
+    """Handles `pull_request`, `merge_group`, `issue_comment`, `check_run` and `check_suite`.
 
     Returns 404 if no webhook secret is set.
     """

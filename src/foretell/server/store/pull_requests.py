@@ -9,7 +9,13 @@ from typing import Any
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
 from foretell.engine.store.reports import Lease, PostedNotice, PublishedCheck, ReportLocation
 from foretell.model.plan import Plan, PlanId, WorkspaceId
-from foretell.model.pull_request import CheckRerequested, Event, PlanComment, PullRequestEvent
+from foretell.model.pull_request import (
+    CheckRerequested,
+    Event,
+    MergeGroupEvent,
+    PlanComment,
+    PullRequestEvent,
+)
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import decode_plan
 from foretell.server.store.session import Json, Row, Session
@@ -20,6 +26,7 @@ class _StoredEvent:
     """Wraps an event for storage as JSON. Exactly one field is set, which identifies its type."""
 
     pull_request: PullRequestEvent | None = None
+    merge_group: MergeGroupEvent | None = None
     plan_comment: PlanComment | None = None
     check_rerequested: CheckRerequested | None = None
 
@@ -28,6 +35,8 @@ def _make_stored_event(event: Event) -> _StoredEvent:
     match event:
         case PullRequestEvent():
             return _StoredEvent(pull_request=event)
+        case MergeGroupEvent():
+            return _StoredEvent(merge_group=event)
         case PlanComment():
             return _StoredEvent(plan_comment=event)
         case CheckRerequested():
@@ -36,7 +45,9 @@ def _make_stored_event(event: Event) -> _StoredEvent:
 
 def _decode_delivery(row: Row) -> Delivery:
     stored = decode(_StoredEvent, row["event"])
-    event = stored.pull_request or stored.plan_comment or stored.check_rerequested
+    event = (
+        stored.pull_request or stored.merge_group or stored.plan_comment or stored.check_rerequested
+    )
     assert event is not None, f"the delivery {row['id']} has no event"
     return Delivery(row["id"], row["digest"], row["subject"], event, row["received_at"])
 

@@ -14,7 +14,7 @@ import httpx
 from foretell.engine.store.pull_requests import Reaction
 from foretell.forges.github.events import parse_pull_request
 from foretell.model.context import TargetBranch
-from foretell.model.pull_request import PullRequest
+from foretell.model.pull_request import PullRequest, QueueEntry
 
 SECRET = b"the webhook's own secret"
 WEBHOOK_PATH = "/v1/github/webhook"
@@ -142,6 +142,11 @@ class FakeForge:
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:
         return TargetBranch(branch, MERGE_BASE, MERGE_BASE)
+
+    async def list_merge_queue(
+        self, owner: str, repo: str, branch: str
+    ) -> Mapping[str, QueueEntry]:
+        return {}
 
     async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
         self._raise_next_error()

@@ -126,12 +126,23 @@ def _get_branch(github: GithubState, request: Request) -> Response:
     return Response(200, {"name": name, "commit": {"sha": request.repo(github).branches[name]}})
 
 
+def _list_matching_branches(github: GithubState, request: Request) -> Response:
+    refs = [
+        {"ref": f"refs/heads/{name}", "object": {"type": "commit", "sha": sha}}
+        for name, sha in request.repo(github).branches.items()
+        if name.startswith(f"gh-readonly-queue/{request.path_params['branch']}/pr-")
+    ]
+    return paginate(request, refs, dict)
+
+
 def _get_repository(github: GithubState, request: Request) -> Response:
     return Response(200, shapes.repository(request.repo(github)))
 
 
 _PULLS = "/repos/{owner}/{repo}/pulls"
+_QUEUE_REFS = "/repos/{owner}/{repo}/git/matching-refs/heads/gh-readonly-queue/{branch}/pr-"
 ROUTES = (
+    Route("GET", _QUEUE_REFS, _CONTENTS, _list_matching_branches),
     Route("GET", "/repos/{owner}/{repo}", _METADATA, _get_repository),
     Route(
         "GET", "/orgs/{org}/teams/{team_slug}/members", (("members", "read"),), _list_team_members

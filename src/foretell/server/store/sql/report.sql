@@ -92,7 +92,8 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     AND pr_number = %(pr_number)s AND is_open
     AND CASE
         WHEN %(is_superseded)s THEN plan_id = %(plan_id)s OR (%(is_shared)s AND commit = %(commit)s)
-        ELSE commit <> %(commit)s AND plan_created_at <= %(plan_created_at)s
+        -- Commits without a pull request, such as merge groups, don't replace each other.
+        ELSE pr_number <> 0 AND commit <> %(commit)s AND plan_created_at <= %(plan_created_at)s
     END
 ORDER BY name, external_id
 
