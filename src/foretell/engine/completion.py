@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+from foretell.engine.inherited_overrides import inherit_overrides
 from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, Step
@@ -54,7 +55,10 @@ async def _fail_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Excepti
 async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     report = await tx.get_report(plan.id)
+    if report and await inherit_overrides(tx, plan, report):
+        report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
+
     push_changes = await _compare_with_previous_commit(tx, plan, report)
     report = replace(
         report,

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from foretell.engine.inherited_overrides import save_override_scope
 from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, OverrideRecord, Step
@@ -94,6 +95,7 @@ async def override(
             subject=_describe_denials(report, denials),
         )
         await tx.insert_override(record)
+        await save_override_scope(tx, plan, record, [denial.rollup for denial in denials])
         new_report = await tx.get_report(plan.id)
         assert new_report is not None, "the plan was locked in this transaction"
         commit = await load_commit_report(tx, plan, new_report)

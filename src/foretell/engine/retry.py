@@ -175,7 +175,7 @@ async def _read_outcome(tx: Tx, state: InvocationState) -> Done:
 
 
 def _copy_verdicts(state: InvocationState) -> tuple[Verdict, ...]:
-    # An override applies only to the plan that it was made for.
+    # Overrides are stored separately, and inherited when the plan completes.
     return tuple(replace(verdict, overrides=()) for verdict in state.verdicts)
 
 

@@ -82,12 +82,16 @@ class TargetBranch:
     `merge_base` is its newest commit that the pull request contains. `tip` is its newest commit, or
     "" if the forge didn't say. With `plans_merge`, agents that can do so plan the result of the
     merge in place of the pull request's head.
+
+    `change_digest` identifies the paths and contents of the files that the pull request changes, so
+    a squash or a new commit message keeps it. It's None if the forge didn't list all of them.
     """
 
     name: str
     merge_base: str
     tip: str = ""
     plans_merge: bool = False
+    change_digest: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

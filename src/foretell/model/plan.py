@@ -66,6 +66,7 @@ class WebhookContext:
     `base_branch`, or "" if it's unknown. `is_requested` means that a comment asked for this plan.
     `is_untouched` means that the pull request changes none of the deployment's files.
     For a merge group, `queued_heads` has the head commit of each pull request in it, by its key.
+    `change_digest` identifies the contents of the changed files, or is None if they're unknown.
     """
 
     other_deployment_count: int | None = None
@@ -76,6 +77,7 @@ class WebhookContext:
     is_requested: bool = False
     is_untouched: bool = False
     queued_heads: Mapping[str, str] = field(default_factory=dict, hash=False)
+    change_digest: str | None = None
 
     @property
     def repository_url(self) -> str:

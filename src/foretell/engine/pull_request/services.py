@@ -15,6 +15,7 @@ from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge, PullRequestState, Reaction
 from foretell.engine.store.reports import Reporter
 from foretell.errors import Forbidden, ForetellError
+from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import Forks, PlanComment, PullRequest, PullRequestFilters
 from foretell.system.clock import Clock
@@ -94,19 +95,19 @@ async def fetch_changed_files(
     return files if is_current else None
 
 
-async def fetch_merge_base(services: PullRequestServices, pull_request: PullRequest) -> str:
-    """Return the commit that a pull request is based on, or "" if GitHub refuses the request."""
+async def fetch_target_branch(
+    services: PullRequestServices, pull_request: PullRequest
+) -> TargetBranch | None:
+    """Compare a pull request with its target branch. None if GitHub refuses the request."""
     if services.forge is None:
-        return ""
-    owner, repo = pull_request.owner, pull_request.repo
+        return None
     try:
-        branch = await services.forge.compare_with_branch(
-            owner, repo, pull_request.base, pull_request.sha
+        return await services.forge.compare_with_branch(
+            pull_request.owner, pull_request.repo, pull_request.base, pull_request.sha
         )
     except Forbidden as error:
         _log.warning("forge.forbidden", error=error.message)
-        return ""
-    return branch.merge_base if branch else ""
+        return None
 
 
 async def add_reaction(

@@ -19,7 +19,7 @@ from foretell.engine.pull_request.services import (
     PullRequestServices,
     add_reaction,
     fetch_changed_files,
-    fetch_merge_base,
+    fetch_target_branch,
     matches_any_file,
     passes_fork_filter,
 )
@@ -298,10 +298,12 @@ async def _make_webhook_request(
     deployments: Deployments,
     queued: Sequence[PullRequest] = (),
 ) -> PlanRequest:
+    branch = await fetch_target_branch(services, pull_request)
     webhook = WebhookContext(
         other_deployment_count=len(deployments) - 1,
         pull_request_key=pull_request.key,
-        merge_base=await fetch_merge_base(services, pull_request),
+        merge_base=branch.merge_base if branch else "",
+        change_digest=branch.change_digest if branch else None,
         base_branch=pull_request.base,
         default_branch=pull_request.default_branch,
         queued_heads={member.key: member.sha for member in queued},

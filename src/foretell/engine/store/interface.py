@@ -17,6 +17,7 @@ from foretell.engine.store.reports import ReportTx
 from foretell.engine.store.rows import (
     FinalStatus,
     Job,
+    OverriddenDenial,
     OverrideRecord,
     PlanInputs,
     PlannedPart,
@@ -311,10 +312,20 @@ class OverrideTx(Protocol):
     async def insert_override(self, record: OverrideRecord) -> None: ...
 
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
-        """Return the overrides of a plan, oldest first.
+        """Return the overrides of a plan, including inherited ones, oldest first.
 
         `get_first_round` and `get_report` already include the overrides in what they return.
         """
+
+    async def insert_overridden_denials(
+        self, plan: Plan, denials: Sequence[OverriddenDenial]
+    ) -> None:
+        """Record that overrides cover these denials of the plan, until its current expiry time."""
+
+    async def list_overridden_denials(
+        self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
+    ) -> Sequence[OverriddenDenial]:
+        """Return those of all plans of the pull requests, unless the token was revoked since."""
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
         """Replace the JSON report of a completed plan and increment its override count."""

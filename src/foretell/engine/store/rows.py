@@ -241,6 +241,22 @@ class OverrideRecord:
     subject: JsonObject
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OverriddenDenial:
+    """A denial that an override covers in one plan. `engine/inherited_overrides.py` makes these.
+
+    Attributes:
+        head: The commit of the pull request that the plan was for.
+    """
+
+    override_id: str
+    target_id: TargetId
+    pull_request_key: str
+    head: str
+    denial_digest: str
+    content_digest: str
+
+
 @dataclass(frozen=True, slots=True)
 class FinalStatus:
     """The final status of an invocation."""

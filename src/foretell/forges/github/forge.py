@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 from urllib.parse import quote
 
 from foretell.engine.store.pull_requests import Reaction
@@ -12,11 +13,14 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request, parse_queue_branch
 from foretell.forges.github.history import has_write_access
 from foretell.model.context import TargetBranch
+from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest, QueueEntry
 
 MAX_LISTED_FILES = 3000
 """The maximum number of files that GitHub lists (REST docs, "List pull requests files")."""
+_MAX_COMPARED_FILES = 300
+"""The same limit for a comparison (REST docs, "Compare two commits")."""
 
 
 class GithubForge:
@@ -57,7 +61,12 @@ class GithubForge:
         except NotFound:  # they have no common commit, or one of them is gone
             return None
         tip = comparison.get("base_commit", {}).get("sha", "")
-        return TargetBranch(branch, comparison["merge_base_commit"]["sha"], tip)
+        return TargetBranch(
+            branch,
+            comparison["merge_base_commit"]["sha"],
+            tip,
+            change_digest=_digest_changed_files(comparison),
+        )
 
     async def list_merge_queue(
         self, owner: str, repo: str, branch: str
@@ -82,6 +91,18 @@ class GithubForge:
                 f"issues/comments/{comment_id}/reactions",
                 {"content": reaction.value},
             )
+
+
+def _digest_changed_files(comparison: Mapping[str, Any]) -> str | None:
+    """Return a digest of the paths and blob ids, or None if GitHub may have omitted some."""
+    files = comparison.get("files")
+    if files is None or len(files) >= _MAX_COMPARED_FILES or not all(file["sha"] for file in files):
+        return None
+    entries = {
+        file["filename"]: (file["status"], file["sha"], file.get("previous_filename"))
+        for file in files
+    }
+    return digest("files1", entries)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ import msgspec
 
 from foretell.engine.store.rows import (
     Job,
+    OverriddenDenial,
     OverrideRecord,
     PlanInputs,
     QueueState,
@@ -67,6 +68,19 @@ class Overrides(Session):
     async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
         rows = await self.fetch_rows("overrides", {"plan_id": plan_id})
         return [_decode_plan_override(row) for row in rows]
+
+    async def insert_overridden_denials(
+        self, plan: Plan, denials: Sequence[OverriddenDenial]
+    ) -> None:
+        params = {"plan_id": plan.id, "expires_at": plan.expires_at, "denials": Json(dump(denials))}
+        await self.execute("insert_overridden_denials", params)
+
+    async def list_overridden_denials(
+        self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
+    ) -> Sequence[OverriddenDenial]:
+        params = {"deployment_id": deployment_id, "keys": list(pull_request_keys)}
+        rows = await self.fetch_rows("overridden_denials", params)
+        return [OverriddenDenial(**row) for row in rows]
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
         summary = msgspec.json.decode(report_json).get("summary")

@@ -12,10 +12,34 @@ INSERT INTO deployment_plan_override (
 -- People are counted by name. Keep the first one, or a person who is renamed would count twice.
 -- name: overrides
 SELECT first_value(person) OVER (PARTITION BY token_id ORDER BY created_at, id) AS person,
-    reason, created_at, policy, rule, target_id
-FROM deployment_plan_override
-WHERE plan_id = %(plan_id)s
+    reason, created_at, policy, rule, covered.target_id
+FROM (
+    SELECT id, target_id FROM deployment_plan_override WHERE plan_id = %(plan_id)s
+    UNION
+    SELECT override_id, denial.target_id
+    FROM overridden_denial AS denial
+    JOIN deployment_plan_override AS inherited ON inherited.id = override_id
+    WHERE denial.plan_id = %(plan_id)s AND inherited.plan_id <> denial.plan_id
+) AS covered
+JOIN deployment_plan_override USING (id)
 ORDER BY created_at, id
+
+-- name: insert_overridden_denials
+INSERT INTO overridden_denial (
+    plan_id, expires_at, target_id, override_id, pull_request_key, head, denial_digest,
+    content_digest
+)
+SELECT %(plan_id)s, %(expires_at)s, target_id, override_id, pull_request_key, head, denial_digest,
+    content_digest
+FROM json_populate_recordset(NULL::overridden_denial, %(denials)s)
+ON CONFLICT DO NOTHING
+
+-- name: overridden_denials
+SELECT denial.target_id, override_id, pull_request_key, head, denial_digest, content_digest
+FROM overridden_denial AS denial
+JOIN deployment_plan_override AS override ON override.id = override_id
+WHERE pull_request_key = ANY(%(keys)s::text[]) AND deployment_id = %(deployment_id)s
+    AND NOT EXISTS (SELECT FROM token WHERE token.id = token_id AND revoked_at IS NOT NULL)
 
 -- name: save_overridden_plan
 UPDATE deployment_plan

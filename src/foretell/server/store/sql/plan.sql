@@ -147,6 +147,7 @@ WITH deleted AS (
         created_at, expires_at, status, supersedes_key
 ),
 listed AS (INSERT INTO expired_plan SELECT * FROM deleted),
+uncovered AS (DELETE FROM overridden_denial WHERE expires_at <= %(now)s),
 unlisted AS (DELETE FROM expired_plan WHERE expires_at < %(now)s - interval '30 days')
 SELECT count(*) FROM deleted
 

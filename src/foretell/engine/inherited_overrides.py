@@ -1,0 +1,115 @@
+"""Keep a pull request's overrides for as long as the overridden change stays the same.
+
+Each push to a pull request gets a new plan, even if it only rewords a commit, and so does each
+merge group. Such a plan inherits an earlier override if two digests match:
+
+- The *denial digest* covers what the person saw: the target branch, the target, its diffs, the
+  version of the rule and its messages.
+- The *content digest* covers what a diff can hide, such as a masked secret: the pull request's
+  changed files, and the hashes of the unmasked results.
+
+A merge group also has the files of other pull requests, so only its denial digest can match. In
+exchange, the override must be in effect on the exact head that was queued. A pipeline follows the
+same rules in `merges/overrides.py`.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.rows import OverriddenDenial, OverrideRecord
+from foretell.model.digest import digest
+from foretell.model.plan import Plan
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import PlanReport
+from foretell.model.verdict import VerdictStatus
+
+_SHORT_SHA_LENGTH = 7
+
+
+async def save_override_scope(
+    tx: Tx, plan: Plan, record: OverrideRecord, targets: Sequence[TargetRollup]
+) -> None:
+    """Record which denials a new override covers, if the webhook started the plan."""
+    if not plan.request.webhook.pull_request_key:
+        return
+
+    override = record.plan_override
+    denials = []
+    for rollup in targets:
+        denial_digest = _digest_denial(plan, rollup, override.policy, override.rule)
+        denials.append(_make_overridden_denial(plan, rollup, record.id, denial_digest))
+    await tx.insert_overridden_denials(plan, denials)
+
+
+async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
+    """Apply the matching overrides of earlier plans. Return whether there are any."""
+    webhook = plan.request.webhook
+    if not (webhook.pull_request_key and report.summary and report.summary.blocking):
+        return False
+
+    earlier_by_digest = defaultdict[str, list[OverriddenDenial]](list)
+    keys = [webhook.pull_request_key, *webhook.queued_heads]
+    for earlier in await tx.list_overridden_denials(plan.deployment_id, keys):
+        earlier_by_digest[earlier.denial_digest].append(earlier)
+    if not earlier_by_digest:
+        return False
+
+    inherited = []
+    for rollup, denial_digest in _list_denials(plan, report):
+        for earlier in earlier_by_digest[denial_digest]:
+            denial = _make_overridden_denial(plan, rollup, earlier.override_id, denial_digest)
+            is_queued = webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
+            if is_queued or earlier.content_digest == denial.content_digest:
+                inherited.append(denial)
+    await tx.insert_overridden_denials(plan, inherited)
+    return bool(inherited)
+
+
+def _list_denials(plan: Plan, report: PlanReport) -> Iterator[tuple[TargetRollup, str]]:
+    """Yield the target and the denial digest of each blocking denial."""
+    for rollup in report.targets:
+        for verdict in rollup.verdicts:
+            if verdict.blocks and verdict.status is VerdictStatus.DENIED:
+                yield rollup, _digest_denial(plan, rollup, verdict.policy, verdict.rule)
+
+
+def _make_overridden_denial(
+    plan: Plan, rollup: TargetRollup, override_id: str, denial_digest: str
+) -> OverriddenDenial:
+    return OverriddenDenial(
+        override_id=override_id,
+        target_id=rollup.target.id,
+        pull_request_key=plan.request.webhook.pull_request_key,
+        head=plan.request.tag,
+        denial_digest=denial_digest,
+        content_digest=_digest_content(plan, rollup),
+    )
+
+
+def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> str:
+    # An override applies to a whole target, so cover the rule's verdicts on all of its agents.
+    verdicts = [
+        sorted(verdict.list_digests())
+        for verdict in rollup.verdicts
+        if (verdict.policy, verdict.rule) == (policy, rule)
+    ]
+    head = _compile_head_pattern(plan)
+    diffs = [head.split(result.diff or "") for result in rollup.results]
+    target = rollup.target.deployment, rollup.target.ref
+    return digest("denial1", plan.request.webhook.base_branch, target, diffs, verdicts)
+
+
+def _digest_content(plan: Plan, rollup: TargetRollup) -> str:
+    head = _compile_head_pattern(plan)
+    hashes = [
+        result.content_hash for result in rollup.results if not head.search(result.diff or "")
+    ]
+    return digest("content1", plan.request.webhook.change_digest or plan.request.tag, hashes)
+
+
+def _compile_head_pattern(plan: Plan) -> re.Pattern[str]:
+    """Match the head's SHA, in full or abbreviated. A diff can have it as a revision or a tag."""
+    sha = plan.request.tag
+    return re.compile("|".join(sha[:end] for end in range(len(sha), _SHORT_SHA_LENGTH - 1, -1)))
