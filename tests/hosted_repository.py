@@ -83,7 +83,9 @@ class HostedRepository:
         """Commit the edits to a new branch from main. `fields` are those of `Pull`."""
         number = len(self.server.github.pulls) + 1
         self.branches.git("checkout", "-b", f"pr-{number}", "main")
-        return Pull(number=number, sha=self.branches.commit(edits), **fields)
+        sha = self.branches.commit(edits)
+        self.branches.git("checkout", "main")  # the repository's HEAD is its default branch
+        return Pull(number=number, sha=sha, **fields)
 
     async def open(self, edits: Edits, **fields: Any) -> Pull:
         pull = self.propose(edits, **fields)

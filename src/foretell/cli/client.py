@@ -23,10 +23,10 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
+from foretell.model.commit import CommitReport
 from foretell.model.plan import InvocationId, PlanId, ResultId
 from foretell.model.result import ResourceChange
-from foretell.model.summary import PlanReport
-from foretell.report.document import DiffMode, read_changes, read_report
+from foretell.report.document import DiffMode, read_changes, read_commit_report
 from foretell.system.http import HttpClient, HttpOptions, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
@@ -75,7 +75,7 @@ class ApiClient:
         *,
         idempotency_key: str,
         wait_seconds: int = 0,
-    ) -> PlanReport:
+    ) -> CommitReport:
         """Request a plan, wait up to `wait_seconds` for it to finish, and return its report."""
         response = await self._http.request(
             "POST",
@@ -88,7 +88,7 @@ class ApiClient:
 
     async def read_plan(
         self, deployment: DeploymentRef, plan_id: PlanId, mode: DiffMode = DiffMode.FULL
-    ) -> PlanReport:
+    ) -> CommitReport:
         """Return the plan, finished or not."""
         path = deployment.make_plan_path(plan_id)
         response = await self._http.request("GET", path, params={"diff": mode.value})
@@ -210,12 +210,14 @@ async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[ServerEvent]:
             fields[name] = value
 
 
-def _parse_plan(response: Response) -> PlanReport:
+def _parse_plan(response: Response) -> CommitReport:
     """Parse a plan report, and add the URL of its web page from the Link header."""
     page = re.search(
         r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', response.headers.get("link", "")
     )
-    return replace(read_report(_read_json_or_raise(response)), url=page[1] if page else "")
+    report = read_commit_report(_read_json_or_raise(response))
+    (plan,) = report.plans
+    return replace(report, plans=(replace(plan, url=page[1] if page else ""),))
 
 
 def _read_json_or_raise(response: Response) -> Mapping[str, Any]:

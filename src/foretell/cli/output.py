@@ -55,19 +55,20 @@ def _make_empty_plan(report: CommitReport) -> PlanReport:
     )
 
 
-def write_stored_plan(plan: PlanReport, output: Output) -> None:
+def write_stored_plan(report: CommitReport, output: Output) -> None:
     """Write a server's plan. Its JSON and its Markdown are those of the API and of the comment."""
+    (plan,) = report.plans
     match output:
-        case Output.JSON:
+        case Output.JSON if report.risk is None:
             from foretell.report.document import make_report_document
 
             write_json(make_report_document(plan))
-        case Output.MARKDOWN:
+        case Output.MARKDOWN if not report.lists_files:
             from foretell.report.markdown.comment import format_comment
 
             write(format_comment(plan).rstrip("\n"))
         case _:
-            write_report(CommitReport.from_plan(plan), output)
+            write_report(report, output)
 
 
 def write_json(document: Any) -> None:

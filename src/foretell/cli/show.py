@@ -20,7 +20,6 @@ from foretell.cli.options import (
 )
 from foretell.cli.output import write_stored_plan
 from foretell.cli.plan.remote import fetch_report
-from foretell.model.commit import CommitReport
 
 
 def show(  # noqa: PLR0913 - a command's options are its parameters
@@ -47,5 +46,4 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
         fetch_report(Server(server, token), deployment_ref, plan_id, context_lines)
     )
     write_stored_plan(report, output)
-    commit = CommitReport.from_plan(report)
-    raise CommandExit(0 if commit.is_computing else commit.choose_exit_code(allow_empty=True))
+    raise CommandExit(0 if report.is_computing else report.choose_exit_code(allow_empty=True))

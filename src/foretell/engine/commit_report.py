@@ -54,7 +54,7 @@ async def load_head_report(
         files_url=f"{plan.request.webhook.repository_url}/blob/{plan.request.tag}/",
     )
     is_complete = await _has_all_plans(tx, plan, plans)
-    knows_files = any(commit.risk for commit in commits)
+    knows_files = any(commit.lists_files for commit in commits)
     if knows_files and not report.is_computing:
         report = replace(report, risk=assess_risk(replace(report, is_whole=is_complete)))
     is_only_deployment = is_complete and len(members) == 1 and not report.is_computing

@@ -67,11 +67,11 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     record = None
     failure = ""
     try:
+        inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
         if inputs.deployment.repository and repository:
             all_inputs, record = await repository.read_deployments(plan, inputs)
             targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
         else:
-            inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
             targets = await build_targets(plan, inputs, agents, selectors)
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))

@@ -53,26 +53,31 @@ class RepositorySteps(Protocol):
 async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitReport:
     """Return a stored report in the form that a pipeline has.
 
-    Only the completed plan of a whole repository has changed files and a risk. The risk isn't
-    stored with them, because an override changes it.
+    Only a completed plan has a risk, and only that of a whole repository has changed files. The
+    risk isn't stored with them, because an override changes it.
     """
-    webhook = plan.request.webhook
-    record = None
-    if webhook.pull_request_key and report.status is PlanStatus.COMPLETED:
-        record = await tx.get_repository_record(plan.id)
-    if record is None:
-        return CommitReport.from_plan(report)
-    commit = CommitReport(
-        report.tag,
-        tuple(split_by_deployment(report, record)),
-        record.files,
-        record.questions,
-        report.github,
-        record.inventory_changes,
-        answers=record.answers,
-        is_whole=not webhook.other_deployment_count,
-    )
+    commit = CommitReport.from_plan(report)
+    if report.status is not PlanStatus.COMPLETED:
+        return commit
+
+    is_whole = not plan.request.has_selectors
+    if record := await tx.get_repository_record(plan.id):
+        commit = _make_repository_report(report, record)
+        is_whole = is_whole and not plan.request.webhook.other_deployment_count
+    commit = replace(commit, is_whole=is_whole)
     return replace(commit, risk=assess_risk(commit))
+
+
+def _make_repository_report(report: PlanReport, record: RepositoryRecord) -> CommitReport:
+    return CommitReport(
+        tag=report.tag,
+        plans=tuple(split_by_deployment(report, record)),
+        files=record.files,
+        questions=record.questions,
+        github=report.github,
+        inventory_changes=record.inventory_changes,
+        answers=record.answers,
+    )
 
 
 def split_by_deployment(report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:

@@ -17,12 +17,14 @@ from foretell.gate.change import PlannedChange
 from foretell.gate.commit import conclude_commit
 from foretell.gate.planner import Planner
 from foretell.gate.pull_request import PullRequestFiles, read_pull_request
-from foretell.model.context import Source
+from foretell.model.context import Source, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
+from foretell.model.revision import is_commit_id, is_same_commit, require_commit
 from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
 from foretell.system.sources import Sources
+from foretell.text.urls import Url, parse_url_or_path
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +62,7 @@ class PullRequestSteps:
     ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
-        revisions = await self._find_revisions(plan, settings)
+        revisions = await self._find_revisions(plan, settings, workspace.target_branch)
         change = await self._read_change(plan, settings, revisions)
         names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
         all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
@@ -86,29 +88,54 @@ class PullRequestSteps:
             sources=self._sources,
         )
         with reject_expensive_input("reading the changed files"):
-            report = await conclude_commit(change, planner, first_round.reports, is_whole=True)
+            report = await conclude_commit(
+                change, planner, first_round.reports, is_whole=not plan.request.has_selectors
+            )
         return ConcludedCommit(report, planner.invocations)
 
     async def _find_revisions(
-        self, plan: Plan, settings: RepositorySettings
+        self, plan: Plan, settings: RepositorySettings, branch: TargetBranch | None
     ) -> tuple[Source, Source]:
-        """Return the tip of the target branch, and the result of the merge."""
-        webhook, ref = plan.request.webhook, plan.request.github
-        if ref is None or not webhook.pull_request_key:
-            raise InvalidRequest(
-                "a deployment with `repository` is planned only for pull requests from GitHub's "
-                "webhook: comment `foretell plan` on the pull request"
-            )
-        if not webhook.merge_base:
+        """Return the base and the head.
+
+        For a pull request, these are the tip of the target branch and the result of the merge. Any
+        other commit is compared as it is, by default with the repository's default branch.
+        """
+        webhook = plan.request.webhook
+        if webhook.pull_request_key and branch is None:
             raise InvalidRequest(
                 f"cannot find the merge base with {webhook.base_branch}: give Foretell's "
                 "credentials for GitHub read access to Contents, and comment `foretell plan`"
             )
+
+        revision = require_commit(plan.request)
+        base_ref = f"refs/heads/{branch.name}" if branch else "HEAD"
         url = self._tools.secrets.resolve(settings.url)
         with mask_errors(url.secrets):
-            tip = await self._sources.resolve(url.value, f"refs/heads/{webhook.base_branch}")
-        merges_into = None if tip == webhook.merge_base else (webhook.merge_base, tip)
-        return Source("", tip, settings.url), Source("", ref.sha, settings.url, merges_into)
+            tip = await self._sources.resolve(url.value, base_ref)
+            head = await self._sources.resolve(url.value, revision)
+        if is_commit_id(revision) and not is_same_commit(head, revision):
+            raise InvalidRequest(
+                f"a branch or tag is named like the commit {revision}: send its full id"
+            )
+
+        ref = plan.request.github
+        merges_into = None
+        if branch and ref and is_same_commit(head, ref.sha) and tip != branch.merge_base:
+            merges_into = branch.merge_base, tip
+        return Source("", tip, settings.url), Source("", head, settings.url, merges_into)
+
+    def _find_origin(self, plan: Plan, settings: RepositorySettings) -> RepositoryOrigin:
+        """Return the URL by which the repository's manifests refer to it, without credentials."""
+        webhook = plan.request.webhook
+        if webhook.pull_request_key:
+            return RepositoryOrigin(webhook.repository_url, webhook.default_branch)
+
+        location = parse_url_or_path(self._tools.secrets.resolve(settings.url).value)
+        if not isinstance(location, Url):
+            return RepositoryOrigin(folder_name=location.name)
+        path = location.repository.partition("?")[0]
+        return RepositoryOrigin(f"https://{location.host}/{path}")
 
     async def _read_change(
         self, plan: Plan, settings: RepositorySettings, revisions: tuple[Source, Source]
@@ -119,8 +146,7 @@ class PullRequestSteps:
                 for source in revisions
             ]
             changes = await self._sources.compare(*fetched)
-        webhook = plan.request.webhook
-        origin = RepositoryOrigin(webhook.repository_url, webhook.default_branch)
+        origin = self._find_origin(plan, settings)
         files = PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
         with reject_expensive_input("finding the deployments of the repository"):
             return await self._tools.isolation.run(read_pull_request, files)

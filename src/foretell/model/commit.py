@@ -120,7 +120,9 @@ class CommitReport:
     files_url: str = field(default="", compare=False)
     """The address on the forge to which a path is appended to see that file of the head."""
     risk: Risk | None = None
-    """None unless the changed files are known."""
+    """None until it's assessed."""
+    lists_files: bool = field(default=True, compare=False)
+    """False if the changed files are unknown, as opposed to none."""
     answers: InventoryAnswers | None = None
     is_whole: bool = field(default=True, compare=False)
     """False if the plan leaves out some deployments."""
@@ -134,7 +136,7 @@ class CommitReport:
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
         """Return the report of a single plan, whose changed files are unknown."""
-        return cls(plan.tag, (plan,), github=plan.github)
+        return cls(plan.tag, (plan,), github=plan.github, lists_files=False)
 
     @property
     def title(self) -> str:

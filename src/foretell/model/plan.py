@@ -108,6 +108,11 @@ class PlanRequest:
     retry_target: TargetId | None = None
     plans_all: bool = False
 
+    @property
+    def has_selectors(self) -> bool:
+        """Whether the plan may leave out some of the deployment's targets."""
+        return bool(self.environment_selector or self.resource_selector)
+
 
 @dataclass(frozen=True, slots=True)
 class Plan:

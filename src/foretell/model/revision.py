@@ -10,13 +10,14 @@ from enum import StrEnum
 from typing import Final
 
 from foretell.errors import InvalidRequest, Problem
-from foretell.model.context import Version
-from foretell.model.plan import CommitRef, JsonObject
+from foretell.model.context import Version, make_version
+from foretell.model.plan import CommitRef, JsonObject, PlanRequest
 
 COMMIT_KEYS: Final = ("commit", "git/sha")
 """The keys in a version's metadata that name its commit."""
 _PULL_REQUEST_KEYS: Final = ("pr", "github/pull-request")
 _COMMIT: Final = re.compile(r"[0-9a-f]{4,64}")
+_FULL_COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
 _PINNED = re.compile(
     r"[0-9a-f]{7,64}|(?:[\w./-]{1,100}[-/]v|v)?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+"
@@ -44,6 +45,23 @@ def choose_revision(
     for number in _read_metadata(version.metadata, _PULL_REQUEST_KEYS, _NUMBER).values():
         return f"refs/pull/{number}/head"
     return ""
+
+
+def require_commit(request: PlanRequest) -> str:
+    """Return the commit or pull request ref that a request names, or raise InvalidRequest."""
+    revision = choose_revision(
+        make_version(request),
+        request.github,
+        is_deployed=False,
+        is_tag_in_git=_FULL_COMMIT.fullmatch(request.tag) is not None,
+    )
+    if not revision:
+        message = (
+            "this deployment plans a commit of its repository, but the request names none. Set "
+            "metadata.commit, metadata.pr or github.sha, or use a full commit id as the tag"
+        )
+        raise InvalidRequest(message, [Problem("body", "metadata.commit", message)])
+    return revision
 
 
 def reject_contradictions(metadata: JsonObject, head: CommitRef | None) -> None:

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal, TypeVar, dataclass_transform
 import msgspec
 
 from foretell.errors import InvalidRequest
-from foretell.model.commit import CommitReport, Coverage, Risk
+from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.context import AgentRef
 from foretell.model.doubt import Doubt
 from foretell.model.finding import Finding
@@ -375,9 +375,9 @@ class PlanDocument(Document, kw_only=True):
     `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
     the server can't read the cluster.
 
-    `foretell plan --local` and a server's completed plan of a whole repository describe the whole
-    commit too. They set `changedFiles`, `questions`, the report's first line as `headline`, the
-    check's `conclusion` and the `risk`. For a pull request, they set any `inventoryChanges`.
+    A completed plan has the report's first line as `headline`, the check's `conclusion` and the
+    `risk`. `foretell plan --local` and a server's plan of a whole repository also set
+    `changedFiles`, `questions` and any `inventoryChanges`.
     """
 
     id: Id
@@ -472,7 +472,7 @@ def encode_report(
 ) -> bytes:
     """Return the plan's document as UTF-8 JSON, byte for byte the same for the same report.
 
-    For the plan of a whole repository, `commit` adds the changed files and the risk.
+    For a completed plan, `commit` adds the risk and any changed files.
     """
     document = make_report_document(report, mode)
     if commit and commit.risk:
@@ -544,7 +544,7 @@ def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> 
             )
     return msgspec.structs.replace(
         document,
-        changed_files=tuple(files),
+        changed_files=tuple(files) if commit.lists_files else msgspec.UNSET,
         questions=commit.questions,
         inventory_changes=commit.inventory_changes or msgspec.UNSET,
         headline=headline,
@@ -770,6 +770,32 @@ def _parse_response(body: object, model: type[D]) -> D:
             f"cannot read the server's response: {error}. Check that the URL points to a "
             "Foretell server, and that it isn't much older or newer than this command"
         ) from error
+
+
+def read_commit_report(body: Mapping[str, Any]) -> CommitReport:
+    """Like `read_report`, but wrap the plan in a report with its changed files and its risk."""
+    plan = read_report(body)
+    document = _parse_response({**body, "targets": []}, PlanDocument)
+    files = tuple(
+        ChangedFile(
+            file.path,
+            file.coverage,
+            targets=tuple(map(TargetId, file.targets)),
+            note=file.note,
+            blocks=file.blocks is True,
+        )
+        for file in document.changed_files or ()
+    )
+    return CommitReport(
+        tag=plan.tag,
+        plans=(plan,),
+        github=plan.github,
+        files=files,
+        questions=document.questions or (),
+        inventory_changes=document.inventory_changes or (),
+        risk=document.risk or None,
+        lists_files=document.changed_files is not msgspec.UNSET,
+    )
 
 
 def read_report(body: Mapping[str, Any]) -> PlanReport:

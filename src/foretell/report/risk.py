@@ -37,6 +37,8 @@ def assess_risk(report: CommitReport) -> Risk:
     risks = {*map(_assess_file, report.files), *map(_assess_target, targets)}
     if not report.is_whole:
         risks.add(Risk.UNKNOWN)
+    if not report.lists_files:  # the commit may also change a workflow or source code
+        risks.add(Risk.REVIEW)
     if report.inventory_changes or not _change_only_versions(targets):
         risks.add(Risk.REVIEW)
     return next((risk for risk in Risk if risk in risks), Risk.NONE)

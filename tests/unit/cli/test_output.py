@@ -41,7 +41,9 @@ def test_a_long_error_is_printed_once_with_its_targets(
     report = replace(
         RandomValues(1).report(), deployment_name="Web", tag="1", status=PlanStatus.COMPLETED
     )
-    write_stored_plan(replace(report, targets=aggregate_targets(targets)), Output.TABLE)
+    write_stored_plan(
+        CommitReport.from_plan(replace(report, targets=aggregate_targets(targets))), Output.TABLE
+    )
     output = capsys.readouterr().out
     assert output.count("the chart needs") == output.count(f"on ap, eu and us: {message}") == 1
 
@@ -52,7 +54,9 @@ def test_no_output_has_control_characters_or_marks_that_reorder_text(
 ) -> None:
     name = "web\x1b[2J\u202e\x9b\u2066\x00"
     report = SCENARIOS["hostile"]().report()
-    write_stored_plan(replace(report, deployment_name=name, tag=name), output)
+    write_stored_plan(
+        CommitReport.from_plan(replace(report, deployment_name=name, tag=name)), output
+    )
     out = capsys.readouterr().out
     assert "web" in out
     assert not [c for c in out if category(c) in ("Cc", "Cf") and c not in "\n\t\u200b"]
@@ -98,5 +102,7 @@ def test_a_configmap_with_a_new_hash_is_not_listed_as_deleted(
     capsys: pytest.CaptureFixture[str], kind: str, new_name: str, is_listed: bool
 ) -> None:
     old, new = (config_map(name, a=name) | {"kind": kind} for name in ("web-hkmtbcdfgh", new_name))
-    write_stored_plan(make_report("web", "", *diff([old], [new]).changes), Output.TABLE)
+    write_stored_plan(
+        CommitReport.from_plan(make_report("web", "", *diff([old], [new]).changes)), Output.TABLE
+    )
     assert ("Deletes" in capsys.readouterr().out) == is_listed

@@ -66,7 +66,7 @@ def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     assert "web0" in text
     assert "web1" not in text
     assert "idle0" not in text
-    write_stored_plan(plan, output)
+    write_stored_plan(CommitReport.from_plan(plan), output)
     for text in (capsys.readouterr().out, make_plan_check(plan).summary):
         assert re.search("1 other (target|cluster) (is )?unaffected", text)
         assert "web1" not in text

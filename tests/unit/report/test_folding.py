@@ -7,6 +7,7 @@ import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
+from foretell.model.commit import CommitReport
 from foretell.model.impact import MINOR_RANK, assess_change, describe_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.summary import PlanReport
@@ -117,7 +118,7 @@ def test_a_check_shows_an_image_change_after_a_huge_diff() -> None:
 def test_images_are_listed_before_the_targets(
     output: Output, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write_stored_plan(make_report(make_update("web", IMAGE)), output)
+    write_stored_plan(CommitReport.from_plan(make_report(make_update("web", IMAGE))), output)
     text = capsys.readouterr().out
     first_row = "edits" if output is Output.JSON else "/web"
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
@@ -134,7 +135,7 @@ def test_a_terminal_shows_values_only_if_the_objects_are_unknown(
     manifest = replace(manifest, has_changes=has_objects or None)
     report = Scenario([make_target("prod", "eu", make_invocation(manifest, values))]).report()
     assert ("**Helm values**" in format_comment(report)) is has_objects
-    write_stored_plan(report, Output.TABLE)
+    write_stored_plan(CommitReport.from_plan(report), Output.TABLE)
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
     assert ("The Helm values change too" in text) is has_objects

@@ -322,12 +322,11 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 workspace, deployment, tag, wait, context_lines, github
             )
             api_server = Server(server, token)
-            stored = run_with_progress(
+            report = run_with_progress(
                 lambda progress: plan_remotely(api_server, remote_options, progress)
             )
-            write_stored_plan(stored, output)
-            _print_show_command(stored, workspace, deployment)
-            report = CommitReport.from_plan(stored)
+            write_stored_plan(report, output)
+            _print_show_command(report.plans[0], workspace, deployment)
             if report.is_computing and not wait:
                 return
     raise CommandExit(show(report))

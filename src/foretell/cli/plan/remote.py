@@ -1,13 +1,14 @@
 """Request and show plans on a server."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.cli.progress import ProgressCallback
 from foretell.errors import InvalidRequest
-from foretell.model.plan import CommitRef, PlanId, PlanStatus
+from foretell.model.commit import CommitReport
+from foretell.model.plan import CommitRef, PlanId
 from foretell.model.summary import PlanReport
 from foretell.report.diff_context import find_results_to_fetch, with_context_lines
 from foretell.system.ids import new_id
@@ -43,7 +44,7 @@ class RemotePlanOptions:
 
 async def plan_remotely(
     server: Server, options: RemotePlanOptions, progress: ProgressCallback
-) -> PlanReport:
+) -> CommitReport:
     """Request a plan and return its report, which is finished unless `wait` is off.
 
     Raises ForetellError with the server's error. If interrupted, the plan continues on the server.
@@ -54,23 +55,25 @@ async def plan_remotely(
         report = await client.submit(
             deployment, options.make_body(), idempotency_key=new_id(), wait_seconds=wait_seconds
         )
-        if options.wait and report.status is PlanStatus.COMPUTING:
-            await _wait_for_plan(client, deployment, report, progress)
-            report = await client.read_plan(deployment, report.id)
+        if options.wait and report.is_computing:
+            (plan,) = report.plans
+            await _wait_for_plan(client, deployment, plan, progress)
+            report = await client.read_plan(deployment, plan.id)
         return await _apply_context_lines(client, deployment, report, options.context_lines)
 
 
 async def _apply_context_lines(
-    client: ApiClient, deployment: DeploymentRef, report: PlanReport, context_lines: int | None
-) -> PlanReport:
+    client: ApiClient, deployment: DeploymentRef, report: CommitReport, context_lines: int | None
+) -> CommitReport:
     """Return the report with `context_lines` unchanged lines around each change."""
     if context_lines is None:
         return report
+
+    (plan,) = report.plans
     changes_by_result = {
-        id: await client.read_changes(deployment, report.id, id)
-        for id in find_results_to_fetch(report)
+        id: await client.read_changes(deployment, plan.id, id) for id in find_results_to_fetch(plan)
     }
-    return with_context_lines(report, changes_by_result, context_lines)
+    return replace(report, plans=(with_context_lines(plan, changes_by_result, context_lines),))
 
 
 async def _wait_for_plan(
@@ -85,7 +88,7 @@ async def _wait_for_plan(
 
 async def fetch_report(
     server: Server, deployment: DeploymentRef, plan_id: str, context_lines: int | None = None
-) -> PlanReport:
+) -> CommitReport:
     """Return the report of a plan in its current state."""
     async with open_client(server.url, server.token) as client:
         report = await client.read_plan(deployment, PlanId(plan_id))

@@ -58,7 +58,7 @@ async def fetch_policy_inputs(server: Server, plan: PlanRef) -> AsyncIterator[Po
     Raises InvalidRequest if no agent has completed any of the targets.
     """
     async with open_client(server.url, server.token) as client:
-        report = await client.read_plan(plan.deployment, plan.plan_id, DiffMode.NONE)
+        (report,) = (await client.read_plan(plan.deployment, plan.plan_id, DiffMode.NONE)).plans
         if not any(_find_completed_invocations(report, plan.target)):
             target = f"target {plan.target!r}" if plan.target else "any target"
             raise InvalidRequest(f"plan {plan.plan_id} has no result for {target}")

@@ -14,6 +14,7 @@ from typing import TypeVar
 import structlog
 
 from foretell.engine.commit_report import load_head_report
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import (
     Lease,
@@ -107,9 +108,21 @@ class GithubReporter:
         """
         report = replace(report, url=self._make_url(report))
         async with self._open_writer(plan) as writer:
-            if writer:
-                is_final = report.status is not PlanStatus.COMPUTING
-                steps = list_server_steps(CommitReport.from_plan(report))
+            if writer is None:
+                return
+            async with self._store.begin() as tx:
+                is_repository = await tx.get_repository_record(plan.id) is not None
+                commit = await load_commit_report(tx, plan, report)
+
+            steps = list_server_steps(commit)
+            is_final = not commit.is_computing
+            if is_repository:
+                format_text = partial(
+                    format_commit_comment, commit, footer=_FOOTER, next_steps=steps
+                )
+                await writer.write_comment(format_text, is_final=is_final)
+                await writer.write_repository_check(report, commit)
+            else:
                 format_text = partial(format_comment, report, next_steps=steps)
                 await writer.write_comment(format_text, is_final=is_final)
                 await writer.write_checks(report)
@@ -293,6 +306,18 @@ class _PlanWriter:
         if report.status is PlanStatus.COMPLETED:
             await self._complete_removed_target_checks()
 
+    async def write_repository_check(self, report: PlanReport, commit: CommitReport) -> None:
+        """Write one check, because a file that no target reads can also block the commit."""
+        request = self.plan.request
+        deployment = choose_deployment_name(
+            report, has_duplicate_name=self.lease.has_duplicate_name
+        )
+        await self._claim_and_write_check(
+            make_external_id(report, None, request),
+            make_plan_check_name(self.options.prefix, deployment, request),
+            make_commit_check(commit),
+        )
+
     async def write_head_check(self, check: CheckContent) -> None:
         """Write the one check for all deployments."""
         webhook = self.plan.request.webhook
@@ -318,8 +343,7 @@ class _PlanWriter:
 
         Does nothing for a plan with selectors, where a missing target may just be filtered out.
         """
-        request = self.plan.request
-        if request.environment_selector or request.resource_selector:
+        if self.plan.request.has_selectors:
             return
         async with self.store.begin() as tx:
             removed_checks = await tx.list_removed_target_checks(self.location, self.plan)

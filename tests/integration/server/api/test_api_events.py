@@ -117,8 +117,8 @@ async def test_the_client_follows_a_plan_to_its_report(api: ApiHarness) -> None:
         serve_locally(api.app) as address,
         open_client(address, api.tokens["planner"]) as client,
     ):
-        submitted = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
-        again = await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")
+        (submitted,) = (await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")).plans
+        (again,) = (await client.submit(WEB, {"tag": "v2"}, idempotency_key="a")).plans
         assert submitted.id == again.id
         assert submitted.status is PlanStatus.COMPUTING
         await api.agent.called.wait()
@@ -127,7 +127,7 @@ async def test_the_client_follows_a_plan_to_its_report(api: ApiHarness) -> None:
         async for event in client.stream_events(WEB, submitted.id):
             names.append(event.name)
             assert event.data.get("diff") is None
-        report = await client.read_plan(WEB, submitted.id)
+        (report,) = (await client.read_plan(WEB, submitted.id)).plans
     assert names == ["target"] * 3 + ["summary"]
     assert choose_exit_code(report.status, report.summary, detailed=True) == 2
     assert [row.has_changes for row in report.targets] == [True, False, True]

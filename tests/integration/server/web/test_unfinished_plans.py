@@ -10,6 +10,7 @@ from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
 from foretell.engine.report import report as report_plan
 from foretell.engine.submit import cancel
+from foretell.model.commit import CommitReport
 from foretell.model.result import Evidence
 from foretell.report.document import DiffMode
 from foretell.report.html.plan_view import PlanView, Query
@@ -69,7 +70,7 @@ async def test_no_report_says_that_a_canceled_plan_is_computing(
         report = await tx.get_report(plan.id)
     assert report
     assert report.targets[-1].status == "computing"
-    write_stored_plan(report, Output.TABLE)
+    write_stored_plan(CommitReport.from_plan(report), Output.TABLE)
     for text in (
         await read_page(client, get_page_path(plan)),
         await read_page(client, f"{get_page_path(plan)}?view=edits"),

@@ -23,6 +23,7 @@ from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import SupportsConfigCheck
 from foretell.model.inventory import Deployment
 from foretell.model.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
+from foretell.model.revision import require_commit
 from foretell.model.secret_reference import reject_secret_references
 from foretell.model.summary import make_report
 from foretell.policy.input import make_policy_input
@@ -119,6 +120,8 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
             plan_request = await services.repositories.check_request(
                 tx, services.github_host, plan_request, access.workspace.id, deployment.id
             )
+    if deployment.repository:
+        _check_repository_request(plan_request)
     await _check_agent_config(services, access, deployment, plan_request)
     new_plan = await services.submit(
         Submission(access.workspace.id, deployment.id, plan_request, key)
@@ -172,6 +175,14 @@ async def _wait_for_document(
             return plan, await read_plan_document(services, plan, DiffMode.FULL)
     except TimeoutError as error:
         raise Unavailable(f"reading the plan timed out after {READ_TIMEOUT_SECONDS} s") from error
+
+
+def _check_repository_request(request: PlanRequest) -> None:
+    """Raise InvalidRequest unless a deployment with `repository` can plan the request."""
+    require_commit(request)
+    if request.job_agent_config:
+        message = "remove it, because this deployment reads its config from the repository"
+        raise make_validation_error([Problem("body", "jobAgentConfig", message)])
 
 
 async def _check_agent_config(
