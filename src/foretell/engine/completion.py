@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from foretell.engine.inherited_overrides import inherit_overrides
+from foretell.engine.observations import save_observed_versions
 from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, Step
@@ -71,6 +72,7 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
+        await save_observed_versions(tx, plan, report)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 

@@ -9,6 +9,7 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.agent_checks import AgentChecks, check_agents
 from foretell.engine.base_config import add_base_config_targets
 from foretell.engine.baseline import find_target_branch
+from foretell.engine.observations import save_repository_targets
 from foretell.engine.progress import make_progress_job
 from foretell.engine.render_groups import make_invoke_jobs
 from foretell.engine.repository_plan import RepositorySteps
@@ -88,6 +89,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         await tx.insert_targets(plan, targets, clock.now())
         if record:
             await tx.save_repository_record(plan.id, record)
+            await save_repository_targets(tx, plan, targets)
         reused_ids = await reuse_results(tx, selectors, plan, targets, clock.now())
         jobs = [job for job in jobs if job.id not in reused_ids]
         if jobs:

@@ -301,7 +301,8 @@ class _PlanRun:
     def _record_results(self, invocation: Invocation, done: Done) -> tuple[ResultState, ...]:
         """Keep the results as the database would: without their real values."""
         results = tuple(replace(result, unmasked=None) for result in done.results)
-        self.invocations[invocation.id] = replace(invocation, results=results)
+        context = replace(invocation.context, observed_version=done.observed_version)
+        self.invocations[invocation.id] = replace(invocation, context=context, results=results)
         states = []
         for index, result in enumerate(results):
             # As in the database, the first result has the id of its invocation.

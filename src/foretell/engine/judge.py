@@ -34,6 +34,7 @@ async def judge_response(
     response = apply_assumption(context, response)
     if isinstance(response, Done):
         response = _add_names(response, context)
+        context = replace(context, observed_version=response.observed_version)
     parts = list_parts(context, response) if isinstance(response, Done) else []
 
     rule_verdicts: tuple[Verdict, ...] = ()

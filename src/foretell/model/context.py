@@ -206,6 +206,7 @@ class DispatchContext:
     apply under these, so that new names or metadata can't take a target out of a policy.
 
     `target_branch` is set if a server plans a pull request with the workspace's inventory.
+    The engine copies `observed_version` from the agent's outcome, before it evaluates the rules.
     """
 
     invocation_id: InvocationId
@@ -227,6 +228,15 @@ class DispatchContext:
     parts: tuple[PartRef, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()
     target_branch: TargetBranch | None = None
+    observed_version: str | None = None
+
+    @property
+    def current_version(self) -> Version | None:
+        """The recorded version, or else the observed one, or else that of the current side."""
+        is_recorded = self.current is not None and not self.current.is_merge_base
+        if self.observed_version and not is_recorded:
+            return Version(self.observed_version)
+        return self.current.version if self.current else None
 
     @property
     def assumes_sources(self) -> bool:

@@ -444,6 +444,8 @@ class Evidence:
     apart from minor versions. Otherwise, the change needs review."""
     compared: ComparedRevisions = NOT_COMPARED
     """The commits that were rendered. The engine adds the baseline, unless the agent has."""
+    observed_version: str | None = None
+    """The revision that the target runs according to its deployer, such as Argo CD's synced one."""
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
     """The engine adds these for a discovered target, and gives its parts the same."""

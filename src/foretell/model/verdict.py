@@ -196,7 +196,7 @@ def build_rule_input(
         "environment": dict(side.environment),
         "resource": dict(side.resource),
         "proposed_version": context.proposed.version.to_dict() if context.proposed else None,
-        "current_version": context.current.version.to_dict() if context.current else None,
+        "current_version": context.current_version.to_dict() if context.current_version else None,
     }
 
 

@@ -14,6 +14,7 @@ from tests.hosted_repository import (
     host_repository,
     make_config_map,
 )
+from tests.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 INVENTORY = """\
 jobAgents: [{name: files, type: manifests, config: {path: app}}]
@@ -89,3 +90,50 @@ async def test_a_plan_without_changed_files_always_needs_review(shop: HostedRepo
         "review",
     )
     assert "changedFiles" not in plan
+
+
+async def test_the_targets_are_those_of_the_default_branch(shop: HostedRepository) -> None:
+    inventory = INVENTORY.replace("eu-cluster", "proposed-cluster")
+    await shop.server.plan(WEB, {"tag": shop.propose({"inventory.yaml": inventory}).sha})
+
+    (target,) = (await shop.server.client.get(f"{WEB}/targets")).json()["targets"]
+
+    assert (target["deployment"], target["resourceName"]) == ("storefront", "eu-cluster")
+    assert "<b>eu-cluster</b>" in await shop.server.read_page("/w/shop/web")
+
+
+async def test_the_synced_revision_is_the_current_version_unless_one_is_recorded(
+    shop: HostedRepository, monkeypatch
+) -> None:
+    monkeypatch.setenv("ARGOCD_TOKEN", "token")
+    argocd = FakeArgoCD({"token": ADMIN})
+    source = {
+        "repoURL": "https://github.com/acme/shop.git",
+        "path": "app",
+        "targetRevision": "main",
+    }
+    synced = argocd.repository(source["repoURL"]).commit("main", {"app": Directory([])})
+    template = make_application("web", source)
+    await argocd.deploy(template)
+    rule = {"name": "echo", "rego": "package echo\ndeny contains input.current_version.tag if true"}
+    policy = {"name": "echo", "rules": [{"planValidationOpa": rule}]}
+
+    async def read_current_version() -> str:
+        plan = await shop.server.plan(WEB, {"tag": "2"})
+        (agent,) = plan["targets"][0]["agents"]
+        path = f"{WEB}/plan/{plan['id']}/invocations/{agent['id']}/policy-input"
+        tag: str = (await shop.server.client.get(path)).json()["current_version"]["tag"]
+        assert tag in str(agent["validations"])
+        return tag
+
+    async with argocd.serve() as address:
+        config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
+        await shop.apply_agent("argo-cd", config, policies=[policy])
+
+        assert await read_current_version() == synced
+        page = await shop.server.read_page("/w/shop/web")
+        assert synced[:7] in page
+        assert "observed <time" in page
+
+        await shop.deploy()
+        assert await read_current_version() == shop.branches.main

@@ -17,6 +17,7 @@ from foretell.engine.store.reports import ReportTx
 from foretell.engine.store.rows import (
     FinalStatus,
     Job,
+    ObservedTarget,
     OverriddenDenial,
     OverrideRecord,
     PlanInputs,
@@ -292,6 +293,16 @@ class InventoryTx(Protocol):
         self, deployment_id: DeploymentId
     ) -> Sequence[RecordedVersion]:
         """Return what is deployed, without its config and variables."""
+
+    async def list_observed_targets(
+        self, deployment_id: DeploymentId, *, lock: bool = False
+    ) -> Sequence[ObservedTarget]:
+        """Return the saved list. Set `lock` to update it in this transaction."""
+
+    async def save_observed_targets(
+        self, deployment_id: DeploymentId, targets: Sequence[ObservedTarget]
+    ) -> None:
+        """Replace the whole list."""
 
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
         """Count the recorded versions by deployment, environment or resource id. Omits zeros."""

@@ -89,6 +89,25 @@ class RecordedVersion:
     recorded_at: datetime
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObservedTarget:
+    """A target as a plan saw it.
+
+    Attributes:
+        deployment: The slug of its deployment in a repository's own inventory.
+        version: The revision that it runs, if its agent reads that.
+    """
+
+    environment_id: EnvironmentId
+    environment_name: str
+    resource_id: ResourceId
+    resource_name: str
+    resource_identifier: str
+    observed_at: datetime
+    deployment: str | None = None
+    version: str | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class Workspace:
     """A tenant. Its data isn't visible from other workspaces."""

@@ -104,15 +104,27 @@ class RecordedVersionDocument(Document, kw_only=True):
     recorded_at: Time
 
 
-class DeployedTargetDocument(Document, kw_only=True):
-    """A target of a deployment. `current` is null if no version is recorded."""
+class ObservedVersionDocument(Document, kw_only=True):
+    """The revision that Argo CD had synced when a plan last read it."""
 
+    tag: str
+    observed_at: Time
+
+
+class DeployedTargetDocument(Document, kw_only=True):
+    """A target of a deployment. `current` is null if no version is recorded.
+
+    `deployment` is a slug from the repository's own inventory, if the deployment has `repository`.
+    """
+
+    deployment: str | None = None
     environment_id: Id
     environment_name: str
     resource_id: Id
     resource_name: str
     resource_identifier: str
     current: RecordedVersionDocument | None
+    observed: ObservedVersionDocument | None = None
 
 
 class TargetListDocument(Document, kw_only=True):

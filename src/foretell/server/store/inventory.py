@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from foretell.engine.store.rows import (
+    ObservedTarget,
     PlanInputs,
     RecordedVersion,
     RequestContext,
@@ -28,7 +29,7 @@ from foretell.model.inventory import (
     Resource,
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
-from foretell.server.store.codec import decode, dump
+from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.rows import decode_plan, decode_token, select_columns
 from foretell.server.store.schema import find_schema_problem
 from foretell.server.store.session import Json, Row, Session
@@ -125,6 +126,20 @@ class Inventories(Session):
     ) -> Sequence[RecordedVersion]:
         rows = await self.fetch_rows("recorded_versions", {"deployment_id": deployment_id})
         return [RecordedVersion(**row) for row in rows]
+
+    async def list_observed_targets(
+        self, deployment_id: DeploymentId, *, lock: bool = False
+    ) -> Sequence[ObservedTarget]:
+        if lock:
+            await self.execute("lock_key", {"key": f"observed {deployment_id}"})
+        body = await self.fetch_value("observed_targets", {"deployment_id": deployment_id})
+        return decode_all(ObservedTarget, body)
+
+    async def save_observed_targets(
+        self, deployment_id: DeploymentId, targets: Sequence[ObservedTarget]
+    ) -> None:
+        params = {"deployment_id": deployment_id, "body": Json(dump(targets))}
+        await self.execute("save_observed_targets", params)
 
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
         rows = await self.fetch_rows("count_recorded_versions", {"ids": list(ids)})

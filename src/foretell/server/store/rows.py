@@ -84,7 +84,12 @@ def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocat
 
 def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
     """Return an invocation from its rows, one per result."""
-    return decode_invocation(rows[0], tuple(map(decode_result, rows))) if rows else None
+    if not rows:
+        return None
+
+    invocation = decode_invocation(rows[0], tuple(map(decode_result, rows)))
+    version = decode(Evidence, rows[0]["evidence"]).observed_version
+    return replace(invocation, context=replace(invocation.context, observed_version=version))
 
 
 def decode_result(row: Row) -> KindResult:

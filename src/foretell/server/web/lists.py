@@ -37,6 +37,15 @@ class _Row(NamedTuple):
     has_page: bool = False
 
 
+class _TargetRow(NamedTuple):
+    """A target with its deployed version, and the time at which that was recorded or observed."""
+
+    target: DeployedTargetDocument
+    version: str | None = None
+    known_at: datetime | None = None
+    is_observed: bool = False
+
+
 async def list_workspaces(request: Request) -> Response:
     """Show the workspaces that the user may see."""
     caller = await authenticate(request)
@@ -70,7 +79,7 @@ async def show_deployment(request: Request) -> Response:
         targets, selector_error = await load_deployed_targets(services, access), ""
     except InvalidRequest as error:
         targets, selector_error = [], error.message
-    matching = [target for target in targets if _has_words(target, words)]
+    matching = [row for row in map(_make_target_row, targets) if _has_words(row, words)]
     before = request.query_params.get("before", "")
     cursor = before and require_uuid(before, "plan")
     async with services.store.begin() as tx:
@@ -89,16 +98,28 @@ async def show_deployment(request: Request) -> Response:
         query=query,
         target_count=len(matching),
         targets=select_page(matching, query.page, _TARGETS_PER_PAGE),
-        versions=Counter(item.current.tag for item in matching if item.current).most_common(),
+        versions=Counter(filter(None, (row.version for row in matching))).most_common(),
         selector_error=selector_error,
         has_older=len(plans) > PAGE_SIZE,
         server=services.public_url or str(request.base_url).rstrip("/"),
     )
 
 
-def _has_words(target: DeployedTargetDocument, words: Sequence[str]) -> bool:
-    tag = target.current.tag if target.current else ""
-    text = f"{target.environment_name} {target.resource_name} {target.resource_identifier} {tag}"
+def _make_target_row(target: DeployedTargetDocument) -> _TargetRow:
+    """Show the recorded or the observed version, whichever is newer."""
+    recorded = target.current
+    observed = target.observed
+    if observed and (recorded is None or observed.observed_at > recorded.recorded_at):
+        return _TargetRow(target, observed.tag, observed.observed_at, is_observed=True)
+    if recorded:
+        return _TargetRow(target, recorded.tag, recorded.recorded_at)
+    return _TargetRow(target)
+
+
+def _has_words(row: _TargetRow, words: Sequence[str]) -> bool:
+    target = row.target
+    names = target.environment_name, target.resource_name, target.resource_identifier
+    text = " ".join(filter(None, (*names, target.deployment, row.version)))
     return all(word in text.lower() for word in words)
 
 

@@ -109,7 +109,13 @@ class ApplicationPlanner:
         revision = after.revision if after else ""
         notes = (*list_current_notes(target), *list_proposed_notes(target, proposed), *done.notes)
         compared = list_compared_revisions(target, before.revision if before else "", revision)
-        return replace(done, notes=notes, phases=phases.list_phases(), compared=compared)
+        return replace(
+            done,
+            notes=notes,
+            phases=phases.list_phases(),
+            compared=compared,
+            observed_version=compared.version if target.is_synced else None,
+        )
 
     async def compare_with_merge_base(
         self,

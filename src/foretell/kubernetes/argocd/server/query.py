@@ -71,6 +71,11 @@ class ApplicationTarget:
         return self.context.proposed is None
 
     @property
+    def is_synced(self) -> bool:
+        """Return whether the live Application exists, and has synced its current sources."""
+        return self.live_app is not None and _list_synced_revisions(self.live_app) is not None
+
+    @property
     def is_renamed(self) -> bool:
         """Return whether the live Application has a different name."""
         return self.live_app is not None and self.live_app.name != self.desired.name
@@ -343,7 +348,7 @@ def list_current_notes(target: ApplicationTarget) -> list[str]:
         return [f"there is no Application {target.desired.name} yet: all objects are new"]
 
     notes = []
-    if _list_synced_revisions(live_app) is None:
+    if not target.is_synced:
         revision = abbreviate_hashes(join_target_revisions(live_app.spec.sources))
         notes.append(
             f"the Application isn't synced, so it's compared at its target revision {revision}"

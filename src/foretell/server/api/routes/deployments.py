@@ -2,6 +2,7 @@
 
 from fastapi import APIRouter, Request, Response
 
+from foretell.engine.store.rows import ObservedTarget
 from foretell.model.plan import PlanRequest
 from foretell.model.target import select_inventory_targets
 from foretell.report.document import DeploymentRefDocument, encode
@@ -9,6 +10,7 @@ from foretell.server.api.responses import (
     READ_ERRORS,
     DeployedTargetDocument,
     DeploymentListDocument,
+    ObservedVersionDocument,
     RecordedVersionDocument,
     TargetListDocument,
     describe_problems,
@@ -51,7 +53,7 @@ async def list_deployments(request: Request, access: Viewer) -> Response:
     },
 )
 async def list_targets(request: Request, access: Viewer) -> Response:
-    """A deployment with `repository` has none, because each pull request brings its own."""
+    """A deployment with `repository` has those that its newest plan found on the target branch."""
     targets = await load_deployed_targets(get_services(request), access)
     return make_json_response(encode(TargetListDocument(targets=tuple(targets))))
 
@@ -62,10 +64,23 @@ async def load_deployed_targets(services: Services, access: Access) -> list[Depl
         deployment = await require_deployment(tx, access)
         inventory = await tx.get_inventory(access.workspace.id)
         recorded = await tx.list_recorded_versions(deployment.id)
+        observed = await tx.list_observed_targets(deployment.id)
+
+    if deployment.repository:
+        documents = [_describe_repository_target(item) for item in observed if item.deployment]
+        return sorted(documents, key=lambda item: (item.environment_name, item.resource_identifier))
+
+    observed_versions = {}
+    for target in observed:
+        if target.version:
+            document = ObservedVersionDocument(tag=target.version, observed_at=target.observed_at)
+            observed_versions[target.environment_id, target.resource_id] = document
+
     versions = {}
     for item in recorded:
         version = RecordedVersionDocument(tag=item.tag, recorded_at=item.recorded_at)
         versions[item.environment_id, item.resource_id] = version
+
     targets = await services.selectors.run(
         select_inventory_targets, deployment, inventory, PlanRequest("")
     )
@@ -77,6 +92,19 @@ async def load_deployed_targets(services: Services, access: Access) -> list[Depl
             resource_name=target.resource.name,
             resource_identifier=target.resource.identifier,
             current=versions.get((target.environment.id, target.resource.id)),
+            observed=observed_versions.get((target.environment.id, target.resource.id)),
         )
         for target in targets
     ]
+
+
+def _describe_repository_target(target: ObservedTarget) -> DeployedTargetDocument:
+    return DeployedTargetDocument(
+        deployment=target.deployment,
+        environment_id=target.environment_id,
+        environment_name=target.environment_name,
+        resource_id=target.resource_id,
+        resource_name=target.resource_name,
+        resource_identifier=target.resource_identifier,
+        current=None,
+    )

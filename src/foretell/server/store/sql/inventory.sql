@@ -110,3 +110,10 @@ FROM deployed WHERE deployment_id = %(deployment_id)s
 SELECT id, count(*) FROM deployed, unnest(ARRAY[deployment_id, environment_id, resource_id]) AS id
 WHERE id IN (SELECT unnest(%(ids)s::uuid[]))
 GROUP BY id
+
+-- name: observed_targets
+SELECT body FROM observed_targets WHERE deployment_id = %(deployment_id)s
+
+-- name: save_observed_targets
+INSERT INTO observed_targets (deployment_id, body) VALUES (%(deployment_id)s, %(body)s)
+ON CONFLICT (deployment_id) DO UPDATE SET body = EXCLUDED.body

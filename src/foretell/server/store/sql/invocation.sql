@@ -61,7 +61,7 @@ RETURNING @invocation_columns, set_config('synchronous_commit', 'off', TRUE)
 
 -- The id can be that of the invocation or of one of its results.
 -- name: invocation_with_results
-SELECT @invocation_columns, @kind_columns
+SELECT @invocation_columns, @kind_columns, anchor.evidence
 FROM deployment_plan_target_result AS anchor
 JOIN deployment_plan AS plan ON plan.id = anchor.plan_id
 JOIN deployment_plan_target_result AS part
