@@ -34,6 +34,8 @@ class PullRequest:
     default_branch: str = ""
     is_merged: bool = False
     is_merge_group: bool = False
+    title: str | None = None
+    author: str | None = None
 
     @property
     def key(self) -> str:

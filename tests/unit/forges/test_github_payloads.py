@@ -41,6 +41,8 @@ def load_pull_request_event(name: str) -> PullRequestEvent:
 
 def test_an_opened_pull_request_has_all_fields() -> None:
     assert load_pull_request_event("opened").pull_request == PullRequest(
+        title="Update the README with new information.",
+        author="Codertocat",
         host="github.com",
         owner="Codertocat",
         repo="Hello-World",

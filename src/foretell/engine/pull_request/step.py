@@ -279,10 +279,10 @@ async def _start_check(
         )
 
     # A repository without deployments belongs to no workspace, so nothing may be written there.
-    if state.notice and deployments:
-        workspace_id, _ = deployments[0]
+    workspace_id = next((workspace_id for workspace_id, _ in deployments), None)
+    if state.notice and workspace_id:
         await post_notice(services, tx, workspace_id, state.pull_request, state.notice)
-    return state
+    return replace(state, workspace_id=workspace_id)
 
 
 async def _find_deployments(

@@ -77,7 +77,7 @@ class PullRequestState:
     `before` is the previous head, if an event contained it. `planned_sha` is the head that was
     planned automatically, for `planned_deployments`. `requested_sha` is the head for which a person
     with write access requested a plan, see `Forks.ON_REQUEST`. `notice` is the check of a head that
-    has no plan.
+    has no plan. `workspace_id` is None if the repository belongs to no workspace.
     """
 
     pull_request: PullRequest
@@ -86,6 +86,7 @@ class PullRequestState:
     requested_sha: str = ""
     planned_deployments: tuple[DeploymentId, ...] = ()
     notice: CheckNotice | None = None
+    workspace_id: WorkspaceId | None = None
 
 
 class PullRequestTx(Protocol):
@@ -111,6 +112,11 @@ class PullRequestTx(Protocol):
     async def save_pull_request_state(
         self, pr_key: str, state: PullRequestState, at: datetime
     ) -> None: ...
+
+    async def list_open_pull_requests(
+        self, workspace_ids: Sequence[WorkspaceId]
+    ) -> Sequence[PullRequestState]:
+        """Return the open pull requests of the workspaces, the most recently active first."""
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         """Return the ids of the inventory items whose JSON contains `word`, by workspace.

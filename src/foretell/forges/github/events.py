@@ -1,8 +1,8 @@
 """Read GitHub's webhook events and pull requests.
 
 Source: GitHub's documentation "Webhook events and payloads". The names of events, actions and
-fields are GitHub's. An event keeps only the fields that affect planning, and no titles or comment
-bodies.
+fields are GitHub's. An event keeps only the fields that plans and pages need, and no descriptions
+or comment bodies.
 """
 
 import re
@@ -78,7 +78,8 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
 
 
 def _is_relevant_edit(payload: Mapping[str, Any]) -> bool:
-    return payload["action"] == "edited" and bool(get_dotted(payload, "changes.base"))
+    changes = get_dotted(payload, "changes.base") or get_dotted(payload, "changes.title")
+    return payload["action"] == "edited" and bool(changes)
 
 
 def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
@@ -185,6 +186,8 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
         is_open=_read_string(payload, "state") == "open",
         is_merged=_read_bool(payload, "merged"),
         is_draft=_read_bool(payload, "draft"),
+        title=_read_optional_string(payload, "title"),
+        author=_read_optional_string(payload, "user.login"),
         is_fork=head_id != base_id,
         default_branch=_read_string(payload, "base.repo.default_branch"),
         labels=tuple(
@@ -215,6 +218,10 @@ def _read_string(payload: Any, path: str) -> str:
     if not isinstance(text, str):
         raise _make_field_error(path, "a string")
     return text
+
+
+def _read_optional_string(payload: Any, path: str) -> str | None:
+    return None if get_dotted(payload, path) is None else _read_string(payload, path)
 
 
 def _read_positive_int(payload: Any, path: str) -> int:

@@ -92,8 +92,20 @@ class PullRequests(Session):
     async def save_pull_request_state(
         self, pr_key: str, state: PullRequestState, at: datetime
     ) -> None:
-        params = {"subject": pr_key, "body": Json(dump(state)), "at": at}
+        is_listed = state.pull_request.is_open and not state.pull_request.is_merge_group
+        params = {
+            "subject": pr_key,
+            "body": Json(dump(state)),
+            "at": at,
+            "listed_in": state.workspace_id if is_listed else None,
+        }
         await self.execute("save_pull_request_state", params)
+
+    async def list_open_pull_requests(
+        self, workspace_ids: Sequence[WorkspaceId]
+    ) -> Sequence[PullRequestState]:
+        rows = await self.fetch_rows("open_pull_requests", {"workspace_ids": list(workspace_ids)})
+        return [decode(PullRequestState, row["body"]) for row in rows]
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         item_ids: dict[WorkspaceId, set[str]] = defaultdict(set)

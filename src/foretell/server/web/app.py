@@ -3,7 +3,7 @@
 from fastapi import FastAPI
 
 from foretell.server.auth.sessions import CALLBACK_PATH
-from foretell.server.web import lists, live, login, plan
+from foretell.server.web import home, lists, live, login, plan
 from foretell.server.web.base import NotFoundRoute, PageRoute, get_asset
 
 _PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
@@ -14,7 +14,7 @@ _ROUTES = (
     PageRoute("POST", f"{_PLAN}/reviews", plan.save_review),
     PageRoute("POST", f"{_PLAN}/overrides", plan.override_rule),
     PageRoute("POST", f"{_PLAN}/retries", plan.retry_plan),
-    PageRoute("GET", "/", lists.list_workspaces),
+    PageRoute("GET", "/", home.show_home),
     PageRoute("GET", "/w/{workspace}", lists.list_deployments),
     PageRoute("GET", "/w/{workspace}/{deployment}", lists.show_deployment),
     PageRoute("GET", "/w/{workspace}/pulls/{owner}/{repo}/{number}", lists.show_pull_request),

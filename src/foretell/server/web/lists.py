@@ -1,4 +1,4 @@
-"""Lists of workspaces, deployments, approvals, and the plans of a deployment or a pull request."""
+"""Lists of deployments, approvals, and the plans of a deployment or a pull request."""
 
 import re
 from collections import Counter
@@ -21,7 +21,7 @@ from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.responses import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import get_services, require_deployment, require_uuid
-from foretell.server.web.base import authenticate, authorize, render_response
+from foretell.server.web.base import authorize, render_response
 
 PAGE_SIZE = 50
 _TARGETS_PER_PAGE = 15
@@ -44,15 +44,6 @@ class _TargetRow(NamedTuple):
     version: str | None = None
     known_at: datetime | None = None
     is_observed: bool = False
-
-
-async def list_workspaces(request: Request) -> Response:
-    """Show the workspaces that the user may see."""
-    caller = await authenticate(request)
-    async with get_services(request).store.begin() as tx:
-        workspaces = await tx.list_workspaces()
-    visible = [workspace for workspace in workspaces if caller.can_see(workspace)]
-    return render_response(request, "workspaces.html", workspaces=visible)
 
 
 async def list_deployments(request: Request) -> Response:

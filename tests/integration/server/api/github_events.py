@@ -37,6 +37,7 @@ class Pull:
     state: str = "open"
     draft: bool = False
     merged: bool = False
+    title: str = "Closes #1 @everyone"
     labels: tuple[str, ...] = ()
     head_repo: int | None = 1
     base: str = "main"
@@ -65,7 +66,8 @@ class Pull:
             "state": self.state,
             "draft": self.draft,
             "merged": self.merged,
-            "title": "Closes #1 @everyone",
+            "title": self.title,
+            "user": {"login": "octocat"},
             "labels": [{"id": 1, "name": name} for name in self.labels],
             "updated_at": self.at.isoformat().replace("+00:00", "Z"),
             "head": {"ref": "topic", "sha": self.sha, "repo": head},

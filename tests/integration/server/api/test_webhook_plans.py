@@ -131,7 +131,7 @@ async def test_a_head_is_planned_again_if_the_base_branch_changes(webhook: Webho
     await webhook.process(webhook.pull.event("opened"))
     webhook.pull.update()
     assert (
-        await webhook.deliver(webhook.pull.event("edited", changes={"title": {}}))
+        await webhook.deliver(webhook.pull.event("edited", changes={"body": {"from": "x"}}))
     ).status_code == 204
     webhook.pull.update(base="main")
     await webhook.process(

@@ -213,7 +213,9 @@ async def test_a_browser_gets_an_error_page_for_an_unknown_url(fleet: Fleet) -> 
 
 def test_setup_commands_have_the_options_that_they_need() -> None:
     assert "--workspace" in render("login.html", user=None, next="/", problem="", provider="")
-    assert "--create-workspace" in render("workspaces.html", user=None, workspaces=[])
+    assert "--create-workspace" in render(
+        "home.html", user=None, rows=[], has_webhook=True, workspaces=[]
+    )
 
 
 async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) -> None:
@@ -224,7 +226,13 @@ async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) ->
 
 def test_a_workspace_tile_shows_the_slug_only_if_it_differs_from_the_name() -> None:
     for name in ("shop", "Online store"):
-        page = render("workspaces.html", user=None, workspaces=[{"slug": "shop", "name": name}])
+        page = render(
+            "home.html",
+            user=None,
+            rows=[],
+            has_webhook=True,
+            workspaces=[{"slug": "shop", "name": name}],
+        )
         assert page.count(">shop<") == 1
 
 

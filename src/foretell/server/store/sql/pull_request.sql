@@ -29,8 +29,15 @@ DELETE FROM pull_request WHERE saved_at < %(before)s
 SELECT body FROM pull_request WHERE subject = %(subject)s
 
 -- name: save_pull_request_state
-INSERT INTO pull_request (subject, body, saved_at) VALUES (%(subject)s, %(body)s, %(at)s)
-ON CONFLICT (subject) DO UPDATE SET body = EXCLUDED.body, saved_at = EXCLUDED.saved_at
+INSERT INTO pull_request (subject, body, saved_at, listed_in)
+VALUES (%(subject)s, %(body)s, %(at)s, %(listed_in)s)
+ON CONFLICT (subject) DO UPDATE
+SET body = EXCLUDED.body, saved_at = EXCLUDED.saved_at, listed_in = EXCLUDED.listed_in
+
+-- name: open_pull_requests
+SELECT body FROM pull_request
+WHERE listed_in = ANY(%(workspace_ids)s::uuid[])
+ORDER BY saved_at DESC, subject
 
 -- name: items_with_word
 SELECT workspace_id, id FROM deployment WHERE position(lower(%(word)s) IN lower(body::text)) > 0

@@ -1,0 +1,124 @@
+"""The home page: the open pull requests and the workspaces that the user may see."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from fastapi import Request, Response
+
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.pull_requests import PullRequestState
+from foretell.engine.store.rows import Workspace
+from foretell.model.plan import Plan, PlanStatus
+from foretell.model.pull_request import PullRequest
+from foretell.model.summary import Conclusion, Summary, choose_conclusion
+from foretell.report.headline import DisplayStatus, Headline, summarize_plan
+from foretell.report.html.paging import select_page
+from foretell.report.html.plan_view import Query
+from foretell.server.api.services import get_services
+from foretell.server.web.base import authenticate, render_response
+
+_PAGE_SIZE = 25
+_STATUS_LABELS = {
+    Conclusion.FAILURE: "Blocked",
+    Conclusion.ACTION_REQUIRED: "Not planned",
+    Conclusion.CANCELED: "Canceled",
+    None: "Computing",
+    Conclusion.NEUTRAL: "Passed",
+    Conclusion.SKIPPED: "Passed",
+    Conclusion.SUCCESS: "Passed",
+}
+"""The label of each conclusion of a check, the worst first."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Result:
+    """The result of a pull request. If it has several plans, `plan` is the worst of them."""
+
+    headline: Headline
+    status: str
+    plan: Plan | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _PullRequestRow:
+    workspace: Workspace
+    pull_request: PullRequest
+    result: _Result
+
+
+async def show_home(request: Request) -> Response:
+    """Show one page of the open pull requests, and all workspaces."""
+    caller = await authenticate(request)
+    services = get_services(request)
+    query = Query.parse(request.query_params)
+
+    async with services.store.begin() as tx:
+        workspaces = {
+            workspace.id: workspace
+            for workspace in await tx.list_workspaces()
+            if caller.can_see(workspace)
+        }
+        states = await tx.list_open_pull_requests(list(workspaces))
+        page = select_page(states, query.page, _PAGE_SIZE)
+
+        rows = []
+        for state in page.rows:
+            assert state.workspace_id is not None, "the query selects by workspace"
+            result = await _load_result(tx, state, services.clock.now())
+            rows.append(_PullRequestRow(workspaces[state.workspace_id], state.pull_request, result))
+
+    return render_response(
+        request,
+        "home.html",
+        workspaces=list(workspaces.values()),
+        rows=rows,
+        page=page,
+        query=query,
+        has_webhook=services.webhook_secret is not None,
+    )
+
+
+async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Result:
+    if notice := state.notice:
+        has_passed = notice.conclusion is Conclusion.SUCCESS
+        icon = DisplayStatus.UNCHANGED if has_passed else DisplayStatus.UNKNOWN
+        return _Result(Headline(notice.title, icon), _STATUS_LABELS[notice.conclusion])
+
+    plans = await _list_plans_of_head(tx, state)
+    # Without an expired plan, the remaining ones could make a blocked pull request look fine.
+    current = {plan.deployment_id for plan in plans if not plan.is_expired(now)}
+    if not current or not current.issuperset(state.planned_deployments):
+        text = "Comment `foretell plan` to plan it again"
+        return _Result(Headline(text, DisplayStatus.UNSUPPORTED), "Expired")
+
+    ids = [plan.id for plan in plans]
+    summaries = await tx.get_summaries(ids)
+    headlines = await tx.get_headlines(ids)
+    results = [_make_result(plan, summaries.get(plan.id), headlines.get(plan.id)) for plan in plans]
+    return min(results, key=_rank_result)
+
+
+async def _list_plans_of_head(tx: Tx, state: PullRequestState) -> Sequence[Plan]:
+    pull = state.pull_request
+    return [
+        plan
+        for plan in await tx.list_plans_of_commit(pull.owner, pull.repo, pull.sha)
+        if plan.request.webhook.pull_request_key == pull.key
+        and plan.workspace_id == state.workspace_id
+    ]
+
+
+def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None) -> _Result:
+    headline = headline or summarize_plan(plan.status, plan.reason, summary)
+    if plan.status is PlanStatus.COMPUTING:
+        conclusion = None
+    elif headline.status is DisplayStatus.BLOCKED:  # the summary doesn't count blocking files
+        conclusion = Conclusion.FAILURE
+    else:
+        conclusion = choose_conclusion(plan.status, plan.reason, summary)
+    return _Result(headline, _STATUS_LABELS[conclusion], plan)
+
+
+def _rank_result(result: _Result) -> tuple[int, int]:
+    return list(_STATUS_LABELS.values()).index(result.status), result.headline.status.rank
