@@ -18,6 +18,12 @@ def rank_stage(name: str) -> int | None:
     return next((i for i, names in enumerate(STAGES) if words & set(names.split("|"))), None)
 
 
+def rank_rollout(name: str) -> int:
+    """Return a sort key for environments in rollout order. Names without a stage come last."""
+    stage = rank_stage(name)
+    return len(STAGES) if stage is None else stage
+
+
 def is_production(name: str) -> bool:
     """Return whether a name clearly means production, as `prod-eu` does and `non-prod` doesn't."""
     is_negated = re.search(r"(?i)(?:^|[-_.])(?:non?|not|pre)[-_.]pr", name)

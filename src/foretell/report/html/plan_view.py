@@ -40,6 +40,7 @@ from foretell.report.rows import (
 )
 from foretell.report.updates import find_new_versions
 from foretell.text.invisible import escape_invisible
+from foretell.text.stages import rank_rollout
 
 _MAX_TARGETS_IN_MAP = 2000
 NEW = "new"
@@ -113,6 +114,11 @@ class EditRow:
         return [status for status in DisplayStatus if has_status.get(status)]
 
     @property
+    def count_by_environment(self) -> Counter[str]:
+        """The number of its targets in each environment, in rollout order."""
+        return Counter(row.environment for row in self.targets)
+
+    @property
     def icon(self) -> DisplayStatus:
         """The CSS class of the icon."""
         return self.statuses[0]
@@ -137,7 +143,7 @@ class EditRow:
 
 @dataclass(eq=False)
 class TargetRow:
-    """A target on a plan's page. `name` is unique within the plan.
+    """A target on a plan's page.
 
     `is_new` means that the target's result has changed since the pull request's previous push.
     """
@@ -150,8 +156,10 @@ class TargetRow:
     def __post_init__(self) -> None:
         self.id = self.rollup.target.id
         self.environment = self.rollup.target.environment_name
-        prefix = f"{self.rollup.deployment} / " if self.rollup.deployment else ""
-        self.resource = prefix + self.name.removeprefix(f"{prefix}{self.environment} / ")
+        # Discovery often gives a deployment, its environment and its resource the same name.
+        names = list(dict.fromkeys(self.name.split(" / ")))
+        self.name = " / ".join(names)
+        self.resource = " / ".join(name for name in names if name != self.environment) or self.name
         self.lines = sum_lines(self.rollup.results)
         self.kinds = list(
             dict.fromkeys(get_kind_label(result.kind) for result in self.rollup.results)
@@ -221,7 +229,9 @@ class TargetsView:
     """
 
     def __init__(self, report: CommitReport, new_ids: Container[str] = ()) -> None:
-        targets = report.targets
+        targets = sorted(
+            report.targets, key=lambda item: rank_rollout(item.target.environment_name)
+        )
         self.outline = Outline(report)
         self.is_computing = report.is_computing
         self.headline = self.outline.headline
@@ -261,7 +271,7 @@ class TargetsView:
         return "edits" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
 
     def select_targets(self, query: Query) -> list[TargetRow]:
-        """Return the matching targets, the worst first. If the plan is computing, sort by name."""
+        """Return the matching targets, the worst first. While computing, in rollout order."""
         rows = [
             row for row in self.targets.values() if row.matches(query, row.edit_row.search_text)
         ]

@@ -17,7 +17,7 @@ from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
 from foretell.report.rows import describe_action
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import format_count
+from foretell.text.wording import abbreviate_hashes, format_count
 
 
 @cache
@@ -58,7 +58,12 @@ def make_environment(*packages: str) -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters.update(pluralize=format_count, number="{:,}".format, shell=shlex.quote)
+    environment.filters.update(
+        abbreviate=abbreviate_hashes,
+        pluralize=format_count,
+        number="{:,}".format,
+        shell=shlex.quote,
+    )
     environment.globals.update(
         format_denial_note=format_denial_note,
         split_code=split_code,

@@ -22,6 +22,7 @@ from foretell.server.api.responses import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import get_services, require_deployment, require_uuid
 from foretell.server.web.base import authorize, render_response
+from foretell.text.stages import rank_rollout
 
 PAGE_SIZE = 50
 _TARGETS_PER_PAGE = 15
@@ -70,6 +71,7 @@ async def show_deployment(request: Request) -> Response:
         targets, selector_error = await load_deployed_targets(services, access), ""
     except InvalidRequest as error:
         targets, selector_error = [], error.message
+    targets.sort(key=lambda target: rank_rollout(target.environment_name))
     matching = [row for row in map(_make_target_row, targets) if _has_words(row, words)]
     before = request.query_params.get("before", "")
     cursor = before and require_uuid(before, "plan")

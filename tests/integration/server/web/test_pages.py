@@ -55,7 +55,7 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "view=edits": "Deployment payments loses limits.memory (and 4 other changes)",
         "view=edits&q=limit": "loses limits.memory (and 4 other changes) eu-central-02",
         "view=edits&q=sessions": "Showing 1 of 7 rows",
-        "view=objects": "Deployment payments modified 5 1 2 5 targets eu-central-02",
+        "view=objects": "Deployment payments modified 1 5 2 5 targets eu-central-02",
         "view=objects&q=deployment": "Showing 3 of 6 objects",
     }
     for query, text in expected.items():
