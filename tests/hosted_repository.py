@@ -79,12 +79,17 @@ class HostedRepository:
         self.branches.git("checkout", "main")
         return self.branches.commit(edits)
 
-    def propose(self, edits: Edits, **fields: Any) -> Pull:
-        """Commit the edits to a new branch from main. `fields` are those of `Pull`."""
-        number = len(self.server.github.pulls) + 1
-        self.branches.git("checkout", "-b", f"pr-{number}", "main")
+    def commit_to_branch(self, name: str, edits: Edits) -> str:
+        """Commit the edits to a new branch from main."""
+        self.branches.git("checkout", "-b", name, "main")
         sha = self.branches.commit(edits)
         self.branches.git("checkout", "main")  # the repository's HEAD is its default branch
+        return sha
+
+    def propose(self, edits: Edits, **fields: Any) -> Pull:
+        """Return the next pull request, without opening it. `fields` are those of `Pull`."""
+        number = len(self.server.github.pulls) + 1
+        sha = self.commit_to_branch(f"pr-{number}", edits)
         return Pull(number=number, sha=sha, **fields)
 
     async def open(self, edits: Edits, **fields: Any) -> Pull:

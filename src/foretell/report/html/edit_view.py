@@ -7,7 +7,7 @@ from typing import NamedTuple
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import aggregate_has_changes
-from foretell.model.summary import LineCounts
+from foretell.model.summary import LineCounts, TargetCategory
 from foretell.model.versions import NewVersions
 from foretell.report.edits import SharedChange
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
@@ -23,6 +23,8 @@ MAX_PRELOADED_LINES = 5_000
 
 The diffs of the first object and of the selected object are always included.
 """
+MAX_INLINE_LINES = 60
+"""The longest diff that a plan's page shows without the dialog."""
 
 
 class Hunks(NamedTuple):
@@ -122,6 +124,23 @@ class EditView:
             diff.is_preloaded = diff.is_selected or line_count <= lines_left
             if line_count <= lines_left:
                 lines_left -= line_count
+
+
+def find_inline_diff(plan: TargetsView) -> EditView | None:
+    """Return the view of the plan's only change group, if its diffs are short enough to inline."""
+    changed = [
+        row
+        for row in plan.edits
+        if row.edit.category is TargetCategory.CHANGED and not row.edit.targets[0].is_undeployed
+    ]
+    if plan.is_computing or len(changed) != 1:
+        return None
+
+    (group,) = changed
+    line_count = sum(entry.change.diff.count("\n") for entry in group.edit.changes)
+    if not 0 < line_count <= MAX_INLINE_LINES:
+        return None
+    return EditView(plan, group.targets[0], Query())
 
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:

@@ -18,7 +18,7 @@ from foretell.model.plan import Plan, PlanStatus, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
 from foretell.report.headline import DisplayStatus
-from foretell.report.html.edit_view import EditView
+from foretell.report.html.edit_view import EditView, find_inline_diff
 from foretell.report.html.plan_view import PlanView, Query, TargetRow
 from foretell.server.api.approvals import get_approval_reader, list_plan_hashes
 from foretell.server.api.requests import OverrideBody, validate
@@ -160,6 +160,7 @@ async def _respond_with_template(request: Request, template: str) -> Response:
             approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
+            inline_diff=find_inline_diff(view),
             dialog=EditView(view, _find_target(view, query.edit), query) if query.edit else None,
         )
 

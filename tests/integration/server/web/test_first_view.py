@@ -47,3 +47,10 @@ async def test_names_are_short_and_in_rollout_order(shop: HostedRepository) -> N
         assert "fleet / fleet" not in page
         cells = re.findall(r"(?m)^ *(dev|staging|prod)$", page)
         assert list(dict.fromkeys(cells)) == ["dev", "staging", "prod"]
+
+
+async def test_only_a_small_diff_is_shown_without_a_click(shop: HostedRepository) -> None:
+    many = {f"app/{number}.yaml": make_config_map(f"map-{number}") for number in range(10)}
+
+    assert "color: blue" in await read_plan_page(shop, shop.commit_to_branch("small", CHANGE))
+    assert "color: red" not in await read_plan_page(shop, shop.commit_to_branch("large", many))
