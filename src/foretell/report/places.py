@@ -219,7 +219,10 @@ class Places:
         if rollup.names and rollup.names.is_declared and not _is_part(rollup):
             return name
         own_name = self._name_by_change(rollup, change, name)
-        return name if own_name == name.lower() else own_name
+        # An Argo CD Application is often named after its cluster too, as in `dev-1-payment`.
+        cluster = rollup.target.resource_name
+        short_name = own_name.removeprefix(f"{cluster}-").removesuffix(f"-{cluster}")
+        return name if name.lower() in (own_name, short_name) else own_name
 
     def _name_by_change(self, rollup: TargetRollup, change: ResourceChange, name: str) -> str:
         """Return the application of a changed object. `name` is that of its target."""
