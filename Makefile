@@ -34,8 +34,8 @@ setup: .venv/.installed ## install the locked environment into .venv
 demo: setup ## plan a real chart for several targets
 	$(BIN)/foretell demo
 
-demo-server: setup ## start a server with that example, and show how to use its page and its API
-	$(BIN)/foretell serve --demo --port 0
+demo-server: setup ## plan the RFCs' examples on a server, with fake Argo CD, HCP Terraform and GitHub
+	$(BIN)/python -m tests.demo
 
 demo-operator: setup ## approve a TerraformPlan with kubectl, on a real API server
 	$(BIN)/python -m tests.real.operator_demo

@@ -12,6 +12,7 @@ import httpx
 
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
+from foretell.server.setup import Backend
 from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
 from tests.services.github import app_key, serve_github
 from tests.waiting import TIMEOUT
@@ -26,6 +27,7 @@ class LiveServer:
     client: httpx.AsyncClient
     token: str
     github: WatchedGithub
+    backend: Backend
 
     async def apply(self, workspace: str, inventory: str) -> httpx.Response:
         """Create the workspace, and send it an inventory."""
@@ -50,14 +52,17 @@ class LiveServer:
                     return plan
                 await asyncio.sleep(0.1)
 
-    async def wait_for_report(self) -> tuple[str, set[str | None]]:
+    async def wait_for_report(self, comment_count: int = 1) -> tuple[str, set[str | None]]:
         """Return the comment and the conclusions of the checks, once all of them are final."""
         github = self.github
         async with asyncio.timeout(TIMEOUT):
             while True:
                 conclusions = {check.conclusion for check in github.checks.values()}
                 text = "".join(comment.body for comment in github.comments.values())
-                is_final = text and not re.search("(?i)computing|planning|finding the", text)
+                has_comments = len(github.comments) >= comment_count
+                is_final = has_comments and not re.search(
+                    "(?i)computing|planning|finding the", text
+                )
                 if is_final and conclusions and None not in conclusions:
                     return text, conclusions
                 github.responded.clear()
@@ -104,7 +109,7 @@ async def run_server(
             backend.store, backend.clock, Grant("admin", Role.ADMIN, None)
         )
         client.headers["Authorization"] = f"Bearer {token}"
-        yield LiveServer(client, token, github)
+        yield LiveServer(client, token, github, backend)
 
 
 def read_example(name: str) -> str:

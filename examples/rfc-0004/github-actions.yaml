@@ -3,7 +3,7 @@ workspace: platform
 jobAgents:
   - name: actions
     type: github-app
-    config: {owner: myorg, repo: platform, workflowId: 1234}
+    config: {owner: myorg, repo: website, workflowId: 1234}
 environments:
   - {name: production}
 resources:

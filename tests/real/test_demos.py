@@ -5,14 +5,16 @@ import os
 import re
 import signal
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 import httpx
 import pytest
 
 from tests.e2e.program import open_installation
+from tests.waiting import TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 
@@ -28,10 +30,13 @@ def env(real_program: Callable[[str], Path], cache_with_opa: Path) -> Iterator[d
         }
 
 
-@contextmanager
-def start(target: str, env: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+def start(target: str, env: dict[str, str]) -> AbstractContextManager[subprocess.Popen[str]]:
     """Run a target without `setup`, which would reinstall the environment of these tests."""
-    command = ["make", "--silent", "--old-file=setup", target]
+    return start_command(["make", "--silent", "--old-file=setup", target], env)
+
+
+@contextmanager
+def start_command(command: list[str], env: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(
         command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, start_new_session=True
     ) as process:
@@ -57,16 +62,47 @@ def test_the_plan_has_several_kinds_of_diffs(env: dict[str, str]) -> None:
     assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)
 
 
-def test_the_server_prints_a_page_and_a_request_that_work_at_each_start(
-    env: dict[str, str],
-) -> None:
+def read_until_started(server: subprocess.Popen[str]) -> str:
+    output = ""
+    for line in server.stdout or ():
+        output += line
+        if "Ctrl-C" in line:
+            break
+    return output
+
+
+def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
+    with (
+        start("demo-server", env) as server,
+        httpx.Client(follow_redirects=True, trust_env=False, timeout=TIMEOUT) as browser,
+    ):
+        output = read_until_started(server)
+        assert re.findall(r"total (\d+), changed (\d+)", output) == [
+            ("20", "4"),
+            ("3", "1"),
+            ("5", "0"),
+            ("1", "1"),
+            ("9", "8"),
+        ]
+        assert "The rule prune-separately denies" in output
+
+        (link,) = re.findall(r"http://\S+/login\S+", output)
+        assert "Open pull requests" in browser.get(link).text
+        pages = [browser.get(url).text for url in re.findall(r"Page: +(\S+)", output)]
+        assert ["Risk:" in page for page in pages] == [True] * 5
+        comments = [browser.get(url).text for url in re.findall(r"Comment: (\S+)", output)]
+        assert ["Deployment Plan" in comment for comment in comments] == [True] * 4
+
+        for curl in re.findall(r"(?s)curl .*?\n\n", output):
+            plan = json.loads(subprocess.check_output(["sh", "-c", curl]))
+            assert plan["status"] == "computing" or plan["summary"]["errored"] == 0
+
+
+def test_the_installed_demo_server_works_at_each_start(env: dict[str, str]) -> None:
+    command = [str(Path(sys.executable).with_name("foretell")), "serve", "--demo", "--port", "0"]
     for _ in range(2):
-        with start("demo-server", env) as server:
-            output = ""
-            for line in server.stdout or ():
-                output += line
-                if "Ctrl-C" in line:
-                    break
+        with start_command(command, env) as server:
+            output = read_until_started(server)
             (link,) = re.findall(r"http://\S+/login\S+", output)
             with httpx.Client(follow_redirects=True, trust_env=False) as browser:
                 assert "Storefront" in browser.get(link).raise_for_status().text

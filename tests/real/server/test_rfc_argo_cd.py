@@ -1,5 +1,6 @@
 """The first worked example of RFC 0004, through a server and the real Argo CD."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -8,24 +9,22 @@ import pytest
 import yaml
 
 from tests.ci_jobs import Branches
+from tests.demo.examples import make_deployment
+from tests.demo.rfc_rows import assert_argo_cd_example
+from tests.hosted_repository import make_config_map
 from tests.live_server import read_example, run_server
 from tests.real.argo_repository import application
 from tests.real.argo_server import ArgoCd
 
 PAYMENT = "/v1/workspaces/platform/deployments/payment"
+DEPLOYMENT = make_deployment("payments", "payment-api", "payments:{{ .Values.tag }}")
 CHART = {
     "charts/payment/Chart.yaml": "{apiVersion: v2, name: payment, version: 1.0.0}",
-    "charts/payment/values.yaml": "retries: 3",
-    "charts/payment/templates/settings.yaml": """\
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: payment}
-data:
-  currency: EUR
-  {{- if eq .Values.role "payments" }}
-  retries: "{{ .Values.retries }}"
-  {{- end }}
-""",
+    "charts/payment/values.yaml": "tag: v1.2.3",
+    "charts/payment/templates/theme.yaml": make_config_map("theme"),
+    "charts/payment/templates/api.yaml": (
+        '{{ if eq .Values.role "payments" }}' + json.dumps(DEPLOYMENT) + "{{ end }}"
+    ),
 }
 
 
@@ -33,7 +32,7 @@ data:
 def branches(argo_cd: ArgoCd, tmp_path: Path) -> Iterator[Branches]:
     """A pull request that edits the chart's values, and an Application for each cluster."""
     branches = Branches(
-        tmp_path / "platform", CHART, {"charts/payment/values.yaml": "retries: 5"}, {}
+        tmp_path / "platform", CHART, {"charts/payment/values.yaml": "tag: v1.2.4"}, {}
     )
     for resource in yaml.safe_load(read_example("argo-cd"))["resources"]:
         source = {
@@ -75,11 +74,7 @@ async def test_argo_cd_changes_4_of_20_clusters(
         plan = await server.plan(PAYMENT, request)
         comment, conclusions = await server.wait_for_report()
 
-        summary = plan["summary"]
-        assert [summary[key] for key in ("total", "changed", "unchanged")] == [20, 4, 16], comment
-        changed = [target["resourceName"] for target in plan["targets"] if target["diff"]]
-        assert changed == ["dev-1", "production-1", "qa-1", "staging-1"]
-        assert "4 of 20 targets affected" in comment
+        assert_argo_cd_example(plan, comment)
         assert comment.count(" diff</summary>") == 4
         assert f"the deployed version {branches.merge_base[:7]}" in comment
         assert "behind" not in comment

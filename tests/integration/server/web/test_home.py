@@ -9,7 +9,6 @@ import pytest
 
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
-from foretell.server.store.postgres import open_store
 from tests.hosted_repository import HostedRepository, host_repository, make_config_map
 
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
@@ -63,8 +62,7 @@ async def test_other_workspaces_do_not_see_a_pull_request(shop: HostedRepository
     assert await read_rows(shop)
 
     other = (await shop.server.client.put("/v1/workspaces/other", json={"name": "Other"})).json()
-    store = await open_store(shop.database)
+    store = shop.server.backend.store
     token, _ = await create_token(store, store.clock, Grant("kim", Role.VIEWER, other["id"]))
-    await store.close()
 
     assert await read_rows(replace(shop, server=replace(shop.server, token=token))) == []
