@@ -276,7 +276,8 @@ class Reason(StrEnum):
     Merge the target branch into the pull request, or rebase it."""
     NOT_DEPLOYED = "not-deployed"
     """A target doesn't run the newest commit of the target branch. A server compares with what is
-    deployed, so the diff also has what other pull requests have changed since.
+    deployed, so the diff also has what other pull requests have changed since. If the pull request
+    provably doesn't change the target, its diff is "merged, not yet deployed", and doesn't block.
 
     `the deployed version 1.8.2 isn't the newest commit of main`
 
