@@ -76,6 +76,9 @@ class Places:
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
         self._deployment = deployment
         self._workloads: dict[str, defaultdict[str, list[str]]] = {}
+        self._resource_names = {
+            rollup.target.resource_name for rollup in targets if not _is_part(rollup)
+        }
         self._by_id = {rollup.target.id: rollup for rollup in targets}
         clusters = {rollup.target.id: self._find_cluster(rollup) for rollup in targets}
         environments_by_cluster = defaultdict[str, set[str]](set)
@@ -218,11 +221,13 @@ class Places:
             return name
         if rollup.names and rollup.names.is_declared and not _is_part(rollup):
             return name
-        own_name = self._name_by_change(rollup, change, name)
+
         # An Argo CD Application is often named after its cluster too, as in `dev-1-payment`.
-        cluster = rollup.target.resource_name
-        short_name = own_name.removeprefix(f"{cluster}-").removesuffix(f"-{cluster}")
-        return name if name.lower() in (own_name, short_name) else own_name
+        own_name = self._name_by_change(rollup, change, name)
+        application = name.lower()
+        cluster = own_name.removesuffix(f"-{application}").removeprefix(f"{application}-")
+        is_qualified = cluster != own_name and cluster in self._resource_names
+        return name if own_name == application or is_qualified else own_name
 
     def _name_by_change(self, rollup: TargetRollup, change: ResourceChange, name: str) -> str:
         """Return the application of a changed object. `name` is that of its target."""
