@@ -93,6 +93,12 @@ async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Edit
     assert await conclude(shop, edits) == "failure"
 
 
+async def test_a_removed_submodule_is_evaluated(shop: HostedRepository) -> None:
+    shop.commit_to_main({"chart/charts/redis": SUBMODULE})
+    await shop.deploy()
+    assert await conclude(shop, {"chart/charts/redis": None}) == "failure"
+
+
 async def test_a_pull_request_is_never_compared_with_itself(shop: HostedRepository) -> None:
     revision = "pr-{{ version.metadata['github/pull-request'] }}"
     await shop.apply_agent("helm", {"chart": "chart", "revision": revision})

@@ -145,7 +145,8 @@ class SourceAgent(KubernetesAgent[C]):
             assumed_aliases=last_context.config.assumed_aliases,
             assumes_sources=context.assumes_sources,
         )
-        doubts = [*_find_source_doubts(change, sides), *last_side.notes]
+        doubts = _find_source_doubts(change, sides)
+        doubts += dict.fromkeys(note for side in opened for note in side.notes)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -178,8 +179,9 @@ class SourceAgent(KubernetesAgent[C]):
 
         # A submodule is checked out as an empty directory, so equal renders prove nothing about it.
         for outcome in (compared, *compared.parts.values()):
-            if any(is_empty_folder(head.root / path) for path in outcome.changed_files or ()):
-                return None
+            for path in outcome.changed_files or ():
+                if is_empty_folder(base.root / path) or is_empty_folder(head.root / path):
+                    return None
         return compared
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> list[OpenSide]:
