@@ -22,6 +22,7 @@ from foretell.model.doubt import Doubt
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import UNRENDERED, Done, Invocation, KindResult, Status
+from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log
 
@@ -55,6 +56,9 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
     if isinstance(response, FinalStatus):
         return response.status is Status.ERRORED and response.reason != PlanReason.INTERNAL
 
+    # A config that follows the target branch has equal inputs now, but not after the merge.
+    if is_same_commit(response.compared.proposed_commit, branch.tip):
+        return False
     # A rule can also deny objects that don't change.
     if invocation.has_policies:
         return True

@@ -99,6 +99,13 @@ async def test_a_removed_submodule_is_evaluated(shop: HostedRepository) -> None:
     assert await conclude(shop, {"chart/charts/redis": None}) == "failure"
 
 
+async def test_a_config_that_follows_main_proves_nothing(shop: HostedRepository) -> None:
+    await shop.apply_agent("helm", {"chart": "chart", "revision": "main"}, policies=[NO_DELETES])
+
+    assert await conclude(shop, {"chart/templates/db.yaml": None}) == "failure"
+    assert (await shop.read_newest_plan())["summary"]["unknown"] == 1
+
+
 async def test_a_pull_request_is_never_compared_with_itself(shop: HostedRepository) -> None:
     revision = "pr-{{ version.metadata['github/pull-request'] }}"
     await shop.apply_agent("helm", {"chart": "chart", "revision": revision})

@@ -39,7 +39,7 @@ from foretell.model.context import DispatchContext, Source
 from foretell.model.digest import digest
 from foretell.model.doubt import Doubt
 from foretell.model.result import Done
-from foretell.model.revision import ComparedRevisions
+from foretell.model.revision import ComparedRevisions, is_same_commit
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.memory_cache import MemoryCache
@@ -235,6 +235,12 @@ class SourceAgent(KubernetesAgent[C]):
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
             notes.append(Doubt(Reason.REMARK, detail))
+        if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
+            detail = (
+                "the config follows the target branch, so the pull request's files aren't "
+                "rendered. Set revision to {{ version.tag }}"
+            )
+            notes.append(Doubt(Reason.MISSING_SETTING, detail))
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
         render_context = self.make_context(checkout, config, context)
         # Files are for links, and to prove that a gap is untouched. The walk narrows this down.
@@ -277,6 +283,17 @@ class SourceAgent(KubernetesAgent[C]):
             assumes_sources=context.assumes_sources,
             base=context.base,
         )
+
+
+def _ignores_pull_request(
+    config: FolderConfig, checkout: SourceTree, context: DispatchContext
+) -> bool:
+    """Return whether the webhook's plan renders the target branch as it is before the merge."""
+    branch = context.target_branch
+    if not (branch and branch.plans_merge):
+        return False
+    follows_branch = config.revision in (None, "HEAD", branch.name, f"refs/heads/{branch.name}")
+    return follows_branch and is_same_commit(checkout.commit, branch.tip)
 
 
 def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> ComparedRevisions:
