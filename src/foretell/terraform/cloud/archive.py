@@ -124,14 +124,19 @@ def _require_module_content(tree: Path, module: str) -> None:
 
 
 def digest_run_files(tree: Path, path: str, working_directory: str) -> str:
-    """Return a digest of the files that a run reads. An archive often contains other stacks too."""
+    """Return a digest of the files that a run may read.
+
+    That is the whole archive: a workspace's variables can name any file in it, as in
+    `TF_CLI_ARGS_plan=-var-file=../prod.tfvars`. Only Markdown outside of the stack is left out.
+    """
     root = choose_archive_root(tree, path, working_directory)
     stack = read_stack(tree, os.path.join(root, working_directory.strip("/")))
     require_content(stack)
 
-    ignore_file = safe_join(tree, os.path.join(root, IGNORE_FILE))
-    ignore_digest = digest_entry(ignore_file) if ignore_file.exists() else None
-    return digest("run-files", root, stack.files, ignore_digest)
+    directory = safe_join(tree, root)
+    names = _list_files(directory, TerraformIgnore(_read_ignore_lines(directory)))
+    uploaded = {name: digest_entry(directory / name) for name in names if not name.endswith(".md")}
+    return digest("run-files", stack.files, uploaded)
 
 
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:

@@ -1,0 +1,20 @@
+"""Which files of an archive can change the result of a run."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.terraform.cloud.archive import digest_run_files
+
+
+@pytest.mark.parametrize(
+    ("name", "is_input"), [("prod.tfvars", True), ("iam/banner.md", True), ("README.md", False)]
+)
+def test_a_workspace_may_read_any_uploaded_file(tmp_path: Path, name: str, is_input: bool) -> None:
+    (tmp_path / "iam").mkdir()
+    (tmp_path / "iam/main.tf").write_text('locals { banner = file("banner.md") }')
+    before = digest_run_files(tmp_path, "iam", "iam")
+
+    (tmp_path / name).write_text("new")
+
+    assert (digest_run_files(tmp_path, "iam", "iam") != before) is is_input
