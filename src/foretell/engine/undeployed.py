@@ -14,11 +14,11 @@ import asyncio
 from dataclasses import replace
 
 from foretell.bugs import format_stack
-from foretell.engine.agent.interface import Agents
+from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.store.rows import FinalStatus
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Doubt
+from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import UNRENDERED, Done, Invocation, KindResult, Status
@@ -101,23 +101,46 @@ def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
     for outcome in _list_outcomes(comparison):
         changed_objects |= _list_changed_objects(outcome)
 
-    def exempt_if_unchanged(outcome: Done, compared: Done | None) -> Done:
-        is_unchanged = compared is None or _is_unchanged(compared)
-        if is_unchanged and changed_objects.isdisjoint(_list_changed_objects(outcome)):
+    def exempt_if_unchanged(outcome: Done, compared: Done) -> Done:
+        if _is_unchanged(compared) and changed_objects.isdisjoint(_list_changed_objects(outcome)):
             return _exempt(outcome)
-        return outcome
+        return _accept_unreachable_sources(outcome, compared)
 
+    # The comparison is complete, so it omits only applications that the pull request doesn't reach.
     applications = {
-        name: exempt_if_unchanged(outcome, comparison.parts.get(name))
+        name: exempt_if_unchanged(outcome, comparison.parts.get(name, EQUAL_INPUTS))
         for name, outcome in response.parts.items()
     }
     return replace(exempt_if_unchanged(response, comparison), parts=applications)
 
 
+def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
+    """Treat sources that can't be fetched as pre-existing, as a pipeline does if they're untouched.
+
+    The comparison is complete, which proves that the pull request doesn't affect those sources.
+    """
+    reasons = {diagnostic.reason for diagnostic in outcome.doubts if _limits_rules(diagnostic)}
+    changed_objects = _list_changed_objects(compared)
+    shows_whole_change = changed_objects and changed_objects <= _list_changed_objects(outcome)
+    if reasons != {Reason.NOT_FETCHED} or not shows_whole_change:
+        return outcome
+
+    diagnostics = [
+        replace(diagnostic, is_standing=True) if _limits_rules(diagnostic) else diagnostic
+        for diagnostic in outcome.doubts
+    ]
+    results = [result for result in outcome.results if result.kind != UNRENDERED]
+    return replace(
+        outcome, results=tuple(results), doubts=tuple(diagnostics), is_input_complete=True
+    )
+
+
 def _exempt(outcome: Done) -> Done:
     """Return the outcome with its diffs, but with nothing that blocks a check."""
     replaced_reasons = (Reason.NOT_DEPLOYED, Reason.NEW_ERROR)
-    diagnostics = [doubt for doubt in outcome.doubts if doubt.reason not in replaced_reasons]
+    diagnostics = [
+        diagnostic for diagnostic in outcome.doubts if diagnostic.reason not in replaced_reasons
+    ]
     if outcome.failure:
         diagnostics.insert(0, Doubt(Reason.OLD_ERROR, outcome.failure))
     if any(result.has_changes for result in outcome.results):
@@ -137,8 +160,13 @@ def _is_complete(compared: Done) -> bool:
     """Return whether a comparison with the target branch covers every affected object."""
     if not compared.is_affected:
         return True
-    hides_objects = any(doubt.hides_objects or doubt.is_assumption for doubt in compared.doubts)
-    return compared.is_complete and not compared.failure and not hides_objects
+    is_limited = any(map(_limits_rules, compared.doubts))
+    return compared.is_complete and not compared.failure and not is_limited
+
+
+def _limits_rules(diagnostic: Doubt) -> bool:
+    """Return whether rules may get other objects than those that will be deployed."""
+    return is_unknown([diagnostic]) or diagnostic.is_assumption
 
 
 def _is_unchanged(compared: Done) -> bool:

@@ -47,6 +47,20 @@ async def test_an_outage_does_not_block_an_unrelated_change(shop: HostedReposito
     assert check.output["title"] == "No changes from this pull request"
 
 
+async def test_an_outage_blocks_only_changes_to_that_release(shop: HostedRepository) -> None:
+    config = {"path": "app", "allowedSources": [CHART_HOST]}
+    await shop.apply_agent("manifests", config, policies=[NO_DELETES])
+    theme = {"app/theme.yaml": make_config_map("theme", "blue")}
+
+    beside = await shop.open(theme)
+    both = await shop.open({**theme, "app/redis.yaml": make_release("1.1.0")})
+    deletion = await shop.open({"app/theme.yaml": None})
+
+    assert (await shop.wait_for_check(beside.sha)).conclusion == "neutral"
+    assert (await shop.wait_for_check(both.sha)).conclusion == "failure"
+    assert "deletes theme" in (await shop.wait_for_check(deletion.sha)).output["summary"]
+
+
 async def test_an_unreachable_repository_fails_after_a_few_attempts(shop: HostedRepository) -> None:
     await shop.apply_agent("manifests", {"path": "app", "repoURL": f"{CHART_HOST}/shop.git"})
 
