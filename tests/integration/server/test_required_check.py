@@ -170,3 +170,27 @@ async def test_only_a_destroyed_merge_group_is_canceled(shop: HostedRepository) 
 
     assert (await shop.wait_for_check(second)).conclusion == "cancelled"
     assert [check.conclusion for check in checks if check.head_sha == first] == [None]
+
+
+async def test_a_file_that_main_moved_into_the_paths_is_planned(shop: HostedRepository) -> None:
+    menu = make_config_map("menu")
+    shop.commit_to_main({"old/menu.yaml": menu})
+    pull = shop.propose({"old/menu.yaml": make_config_map("menu", "blue")})
+    shop.commit_to_main({"old/menu.yaml": None, "app/menu.yaml": menu})
+
+    await shop.announce(pull, "opened")
+
+    for sha in (pull.sha, await shop.enqueue(pull)):
+        assert "red → blue" in (await shop.wait_for_check(sha)).output["title"]
+
+
+async def test_a_merge_group_is_not_mistaken_for_its_last_pull_request(
+    shop: HostedRepository,
+) -> None:
+    revision = "pr-{{ version.metadata['github/pull-request'] }}"
+    await shop.apply_agent("manifests", {"path": "app", "revision": revision})
+    ahead = await shop.enqueue(await shop.open(CHANGE))
+
+    group = await shop.enqueue(await shop.open(README), behind=ahead)
+
+    assert (await shop.wait_for_check(group)).conclusion == "failure"

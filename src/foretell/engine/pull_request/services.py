@@ -34,8 +34,9 @@ class PullRequestServices:
     """The services and settings of the step.
 
     Without `forge`, events that require a request to GitHub start no plans. `retention` is how long
-    plans are kept after their pull request is closed or has a new head. Planning waits until there
-    has been no push for `debounce_delay`, but at most `max_debounce_delay` after the first push.
+    plans are kept after their pull request is closed unmerged or has a new head. Planning waits
+    until there has been no push for `debounce_delay`, but at most `max_debounce_delay` after the
+    first push.
     """
 
     store: Store
@@ -79,20 +80,35 @@ async def fetch_pull_request(
 async def fetch_changed_files(
     services: PullRequestServices, pull_request: PullRequest
 ) -> frozenset[str] | None:
-    """Return the paths that a pull request changes, or None if they're unknown."""
+    """Return the paths that merging a pull request may change, or None if they're unknown."""
     if services.forge is None:
         return None
-    owner, repo, number = pull_request.owner, pull_request.repo, pull_request.number
     try:
-        files = await services.forge.list_changed_files(owner, repo, number)
+        return await _list_merged_files(services.forge, pull_request)
     except Forbidden as error:
         _log.warning("forge.forbidden", error=error.message)
         return None
 
+
+async def _list_merged_files(forge: Forge, pull: PullRequest) -> frozenset[str] | None:
+    if pull.is_merge_group:
+        return await forge.list_files_since(pull.owner, pull.repo, pull.base, pull.sha)
+
     # GitHub lists the files of the newest head. Those must not make an older commit pass.
-    newest = await fetch_pull_request(services, owner, repo, number)
-    is_current = newest and (newest.sha, newest.base) == (pull_request.sha, pull_request.base)
-    return files if is_current else None
+    files = await forge.list_changed_files(pull.owner, pull.repo, pull.number)
+    newest = await forge.get_pull_request(pull.owner, pull.repo, pull.number)
+    if files is None or newest is None or (newest.sha, newest.base) != (pull.sha, pull.base):
+        return None
+
+    branch = await forge.compare_with_branch(pull.owner, pull.repo, pull.base, pull.sha)
+    if branch and branch.tip == branch.merge_base:
+        return files
+
+    # If the target branch has moved one of the files, the merge edits it at its new path.
+    upstream = await forge.list_files_since(pull.owner, pull.repo, pull.sha, pull.base)
+    if upstream is None:
+        return None
+    return files if files.isdisjoint(upstream) else files | upstream
 
 
 async def fetch_target_branch(

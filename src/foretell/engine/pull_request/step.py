@@ -229,21 +229,18 @@ async def _update_merge_group(
 async def _plan_merge_group(
     services: PullRequestServices, tx: Tx, event: MergeGroupEvent, delivery_id: str
 ) -> PullRequestState:
-    """Plan the deployments that any of the group's pull requests affects. Return its state."""
+    """Plan the deployments that a merge group affects, and return the group's state."""
     group = event.group
     deployments = await _find_deployments(services, tx, group)
-    members = await find_members(services, tx, event) if deployments else []
-    pull_requests = [member.pull_request for member in members or ()]
+    files = await fetch_changed_files_if_needed(services, group, deployments)
+    affected = select_changed_deployments(services.filters, deployments, files)
 
-    affected = list(deployments) if members is None else []
-    for member in pull_requests:
-        files = await fetch_changed_files_if_needed(services, member, deployments)
-        changed = select_changed_deployments(services.filters, deployments, files)
-        affected += [pair for pair in changed if pair not in affected]
-    notice = explain_why_group_not_planned(services.filters, members) if affected else None
+    members = await find_members(services, tx, event) if affected else []
+    notice = explain_why_group_not_planned(services.filters, members)
 
     plans: Sequence[_PlanToSubmit] = []
-    if affected and notice is None:
+    if members and notice is None:
+        pull_requests = [member.pull_request for member in members]
         request = await _make_webhook_request(services, group, deployments, pull_requests)
         plans = _make_plans_to_submit(request, affected, commented=[], untouched=[])
 
@@ -520,18 +517,17 @@ async def _is_closed(tx: Tx, pr_key: str) -> bool:
 
 def make_plan_request(pull_request: PullRequest) -> PlanRequest:
     """Return the request that plans the head commit."""
-    return PlanRequest(
-        tag=pull_request.sha,
-        metadata={
-            "github/owner": pull_request.owner,
-            "github/repo": pull_request.repo,
-            "github/pull-request": str(pull_request.number),
-            "github/base": pull_request.base,
-            "git/sha": pull_request.sha,
-            "git/branch": pull_request.branch,
-        },
-        github=pull_request.ref,
-    )
+    metadata = {
+        "github/owner": pull_request.owner,
+        "github/repo": pull_request.repo,
+        "github/base": pull_request.base,
+        "git/sha": pull_request.sha,
+        "git/branch": pull_request.branch,
+    }
+    # A revision such as `refs/pull/NUMBER/head` would leave out the rest of a merge group.
+    if not pull_request.is_merge_group:
+        metadata["github/pull-request"] = str(pull_request.number)
+    return PlanRequest(tag=pull_request.sha, metadata=metadata, github=pull_request.ref)
 
 
 def find_named_deployments(comment: PlanComment, deployments: Deployments) -> Deployments:

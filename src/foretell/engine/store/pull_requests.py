@@ -35,6 +35,11 @@ class Forge(Protocol):
         Returns None if the list is incomplete: GitHub lists at most 3,000 files.
         """
 
+    async def list_files_since(
+        self, owner: str, repo: str, base: str, head: str
+    ) -> frozenset[str] | None:
+        """Return the paths that `head` changes since its merge base with `base`, or None."""
+
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:

@@ -1,6 +1,6 @@
 """Read pull requests from GitHub: their state, files and heads, and users' permissions."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -43,22 +43,27 @@ class GithubForge:
         """
         path = f"pulls/{number}/files"
         files = [file async for file in self._github.paginate(GithubRepository(owner, repo), path)]
-        if len(files) >= MAX_LISTED_FILES:
+        return _list_paths(files) if len(files) < MAX_LISTED_FILES else None
+
+    async def list_files_since(
+        self, owner: str, repo: str, base: str, head: str
+    ) -> frozenset[str] | None:
+        comparison = await self._compare(GithubRepository(owner, repo), base, head)
+        files = _get_all_files(comparison) if comparison else None
+        return None if files is None else _list_paths(files)
+
+    async def _compare(self, repository: GithubRepository, base: str, head: str) -> Any:
+        try:
+            path = f"compare/{quote(base)}...{quote(head)}"
+            return await self._github.get(repository, path, {"per_page": "1"})
+        except NotFound:  # they have no common commit, or one of them is gone
             return None
-        names = {
-            name for file in files for name in (file["filename"], file.get("previous_filename"))
-        }
-        return frozenset(name for name in names if name)
 
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:
-        path = f"compare/{quote(branch)}...{sha}"
-        try:
-            comparison = await self._github.get(
-                GithubRepository(owner, repo), path, {"per_page": "1"}
-            )
-        except NotFound:  # they have no common commit, or one of them is gone
+        comparison = await self._compare(GithubRepository(owner, repo), branch, sha)
+        if comparison is None:
             return None
         tip = comparison.get("base_commit", {}).get("sha", "")
         return TargetBranch(
@@ -93,10 +98,21 @@ class GithubForge:
             )
 
 
+def _get_all_files(comparison: Mapping[str, Any]) -> Sequence[Any] | None:
+    """Return the files of a comparison, or None if GitHub may have omitted some."""
+    files = comparison.get("files")
+    return None if files is None or len(files) >= _MAX_COMPARED_FILES else files
+
+
+def _list_paths(files: Sequence[Any]) -> frozenset[str]:
+    names = {name for file in files for name in (file["filename"], file.get("previous_filename"))}
+    return frozenset(filter(None, names))
+
+
 def _digest_changed_files(comparison: Mapping[str, Any]) -> str | None:
     """Return a digest of the paths and blob ids, or None if GitHub may have omitted some."""
-    files = comparison.get("files")
-    if files is None or len(files) >= _MAX_COMPARED_FILES or not all(file["sha"] for file in files):
+    files = _get_all_files(comparison)
+    if files is None or not all(file["sha"] for file in files):
         return None
     entries = {
         file["filename"]: (file["status"], file["sha"], file.get("previous_filename"))

@@ -140,6 +140,11 @@ class FakeForge:
         self._raise_next_error()
         return self.files
 
+    async def list_files_since(
+        self, owner: str, repo: str, base: str, head: str
+    ) -> frozenset[str] | None:
+        return self.files
+
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:
