@@ -27,7 +27,7 @@ from foretell.engine.pull_request.state import PullRequestUpdate, apply_event
 from foretell.engine.repository_deployments import Deployments
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
-from foretell.engine.store.reports import get_location_id
+from foretell.engine.store.reports import CheckNotice, get_location_id
 from foretell.engine.store.rows import Job, Step
 from foretell.errors import NotFound, RateLimited, Unavailable
 from foretell.inventory.repository import PATHS_LABEL, READS_LABEL, make_repository
@@ -68,6 +68,22 @@ class _PlanToSubmit:
     workspace_id: WorkspaceId
     deployment_id: DeploymentId
     request: PlanRequest
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    """The deployments to plan for a head.
+
+    Attributes:
+        commented: The selected deployments that a comment requested.
+        untouched: The deployments that list their files, none of which changed.
+        notice: Why an affected deployment isn't selected, or None if all are.
+    """
+
+    selected: Deployments
+    commented: Deployments = ()
+    untouched: Deployments = ()
+    notice: CheckNotice | None = None
 
 
 async def pull_request(services: PullRequestServices, pr_or_commit_key: str) -> None:
@@ -146,7 +162,7 @@ async def _update_pull_request(
 ) -> None:
     """Update the stored state, plan a new head commit, and supersede plans of older commits.
 
-    If the pull request is closed, stop its plans and schedule their expiry.
+    If the pull request is closed, stop its plans.
     """
     update = PullRequestUpdate(await tx.get_pull_request_state(pr_key))
     for delivery in deliveries:
@@ -178,39 +194,54 @@ async def _plan_head(
     setting forbids a plan.
     """
     pull_request = state.pull_request
-    is_new_head = state.planned_sha != pull_request.sha
     if not passes_fork_filter(services.filters, state):
         comments = ()
-    if not is_new_head and not comments:
+    if state.is_head_planned and not comments:
         return state
 
     deployments = await _find_deployments(services, tx, pull_request)
-    files = await fetch_changed_files_if_needed(services, pull_request, deployments)
-    affected: Deployments = []
-    if is_new_head:
-        affected = await _find_deployments_to_plan(services, pull_request, deployments, files)
-    notice = explain_why_not_planned(services.filters, state) if affected else None
-    automatic = [] if notice else affected
-
     named = [find_named_deployments(comment, deployments) for comment in comments]
     commented = [pair for requested in named for pair in requested]
-    selected = [pair for pair in deployments if pair in automatic or pair in commented]
-    plans: Sequence[_PlanToSubmit] = []
-    if selected:
-        request = await _make_webhook_request(services, pull_request, deployments)
-        untouched = find_untouched_deployments(deployments, files)
-        plans = _make_plans_to_submit(request, selected, commented=commented, untouched=untouched)
+    selection = await _select_deployments(services, state, deployments, commented)
 
+    plans: Sequence[_PlanToSubmit] = []
+    if selection.selected:
+        request = await _make_webhook_request(services, pull_request, deployments)
+        plans = _make_plans_to_submit(request, selection)
     _log_plans(pull_request, deployments, plans)
     submitted = await _submit_or_wait(services, tx, state, plans, delivery_id)
     for comment, requested in zip(comments, named, strict=True):
         await add_reaction(services, comment, Reaction.SEEN if requested else Reaction.CONFUSED)
 
-    if not is_new_head:
+    if state.is_head_planned:
         return replace(state, notice=None) if submitted else state
-    if all(pair in selected for pair in affected):
-        notice = None
-    return await _start_check(services, tx, replace(state, notice=notice), deployments, submitted)
+    state = replace(state, notice=selection.notice)
+    return await _start_check(services, tx, state, deployments, submitted)
+
+
+async def _select_deployments(
+    services: PullRequestServices,
+    state: PullRequestState,
+    deployments: Deployments,
+    commented: Deployments,
+) -> _Selection:
+    """Select the `commented` deployments, and for a new head the affected ones if filters allow."""
+    files = await fetch_changed_files_if_needed(services, state.pull_request, deployments)
+    wanted = list(commented)
+    notice = None
+    if not state.is_head_planned:
+        affected = await _find_deployments_to_plan(services, state.pull_request, deployments, files)
+        if any(pair not in commented for pair in affected):
+            notice = explain_why_not_planned(services.filters, state)
+        if notice is None:
+            wanted += affected
+
+    return _Selection(
+        selected=[pair for pair in deployments if pair in wanted],
+        commented=commented,
+        untouched=find_untouched_deployments(deployments, files),
+        notice=notice,
+    )
 
 
 async def _update_merge_group(
@@ -242,7 +273,7 @@ async def _plan_merge_group(
     if members and notice is None:
         pull_requests = [member.pull_request for member in members]
         request = await _make_webhook_request(services, group, deployments, pull_requests)
-        plans = _make_plans_to_submit(request, affected, commented=[], untouched=[])
+        plans = _make_plans_to_submit(request, _Selection(affected))
 
     _log_plans(group, deployments, plans)
     state = PullRequestState(group, notice=notice)
@@ -331,7 +362,7 @@ async def _submit_or_wait(
     try:
         return await _submit_plans(services, plans, delivery_id)
     except RateLimited:
-        if state.planned_sha != state.pull_request.sha:
+        if not state.is_head_planned:
             await post_notice(services, tx, plans[0].workspace_id, state.pull_request, WAITING)
         raise
 
@@ -361,19 +392,15 @@ async def _find_deployments_to_plan(
     ]
 
 
-def _make_plans_to_submit(
-    request: PlanRequest,
-    deployments: Deployments,
-    *,
-    commented: Deployments,
-    untouched: Deployments,
-) -> Sequence[_PlanToSubmit]:
+def _make_plans_to_submit(request: PlanRequest, selection: _Selection) -> Sequence[_PlanToSubmit]:
     """Return a plan request for each deployment. Those without changed files come last."""
     plans = []
-    for workspace, deployment in sorted(deployments, key=lambda pair: pair in untouched):
-        pair = (workspace, deployment)
+    for pair in sorted(selection.selected, key=lambda pair: pair in selection.untouched):
+        workspace, deployment = pair
         webhook = replace(
-            request.webhook, is_requested=pair in commented, is_untouched=pair in untouched
+            request.webhook,
+            is_requested=pair in selection.commented,
+            is_untouched=pair in selection.untouched,
         )
         plans.append(_PlanToSubmit(workspace, deployment.id, replace(request, webhook=webhook)))
     return plans

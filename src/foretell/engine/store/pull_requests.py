@@ -93,6 +93,11 @@ class PullRequestState:
     notice: CheckNotice | None = None
     workspace_id: WorkspaceId | None = None
 
+    @property
+    def is_head_planned(self) -> bool:
+        """Whether each deployment that the head affects has a plan."""
+        return self.planned_sha == self.pull_request.sha
+
 
 class PullRequestTx(Protocol):
     """Database operations on pull requests within one transaction."""
