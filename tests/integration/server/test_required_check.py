@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
 from foretell.engine.pull_request.notices import WAITING
@@ -96,6 +97,10 @@ async def test_a_plan_that_waits_for_capacity_has_a_pending_check(shop: HostedRe
     await shop.wait_until(lambda: bool(checks))
     (check,) = checks.values()
     assert (check.status, check.output["title"]) == ("in_progress", WAITING.title)
+
+    with psycopg.connect(shop.database, autocommit=True) as connection:
+        await shop.wait_until(lambda: bool(connection.execute("TABLE pull_request").fetchall()))
+    assert WAITING.title in await shop.server.read_page("/")
 
 
 @pytest.mark.parametrize("is_merged", [True, False])

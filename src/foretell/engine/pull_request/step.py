@@ -363,7 +363,11 @@ async def _submit_or_wait(
         return await _submit_plans(services, plans, delivery_id)
     except RateLimited:
         if not state.is_head_planned:
-            await post_notice(services, tx, plans[0].workspace_id, state.pull_request, WAITING)
+            workspace_id = plans[0].workspace_id
+            await post_notice(services, tx, workspace_id, state.pull_request, WAITING)
+            # Otherwise, the home page would keep showing the result of the previous head.
+            waiting = replace(state, notice=WAITING, workspace_id=workspace_id)
+            await tx.save_pull_request_state(state.pull_request.key, waiting, services.clock.now())
         raise
 
 
