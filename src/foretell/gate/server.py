@@ -21,10 +21,14 @@ from foretell.model.context import Source, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
 from foretell.model.revision import is_commit_id, is_same_commit, require_commit
+from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
 from foretell.system.sources import Sources
 from foretell.text.urls import Url, parse_url_or_path
+
+_HISTORY_DEPTH = 1000
+"""How many commits of each side are searched for a merge base that the forge didn't supply."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,11 +100,7 @@ class PullRequestSteps:
     async def _find_revisions(
         self, plan: Plan, settings: RepositorySettings, branch: TargetBranch | None
     ) -> tuple[Source, Source]:
-        """Return the base and the head.
-
-        For a pull request, these are the tip of the target branch and the result of the merge. Any
-        other commit is compared as it is, by default with the repository's default branch.
-        """
+        """Return the base and the head: usually the target branch, and the result of the merge."""
         webhook = plan.request.webhook
         if webhook.pull_request_key and branch is None:
             raise InvalidRequest(
@@ -120,10 +120,36 @@ class PullRequestSteps:
             )
 
         ref = plan.request.github
-        merges_into = None
-        if branch and ref and is_same_commit(head, ref.sha) and tip != branch.merge_base:
-            merges_into = branch.merge_base, tip
-        return Source("", tip, settings.url), Source("", head, settings.url, merges_into)
+        if branch and ref and is_same_commit(head, ref.sha):
+            base = tip
+            merges_into = None if tip == branch.merge_base else (branch.merge_base, tip)
+        else:
+            with mask_errors(url.secrets):
+                base, merges_into = await self._find_base_in_history(url.value, tip, head)
+        return Source("", base, settings.url), Source("", head, settings.url, merges_into)
+
+    async def _find_base_in_history(
+        self, url: str, tip: str, head: str
+    ) -> tuple[str, tuple[str, str] | None]:
+        """Return the base for a commit without a pull request, and the head's `merges_into`.
+
+        The branch's tip is compared with its parent. An older commit of the branch is a rollback,
+        and is compared with the tip as it is. Any other commit is merged into the tip.
+        """
+        if head == tip:
+            parents = await read_parents(await self._sources.fetch(url, head), head)
+            if not parents:
+                raise InvalidRequest("the repository has only one commit: plan a later one")
+            return parents[0], None
+
+        await self._sources.fetch_history(url, tip, _HISTORY_DEPTH)
+        clone = await self._sources.fetch_history(url, head, _HISTORY_DEPTH)
+        merge_base = await find_merge_base(clone, tip, head)
+        if not merge_base:
+            raise InvalidRequest(
+                "the commit shares no recent history with the target branch: rebase it"
+            )
+        return tip, None if merge_base in (tip, head) else (merge_base, tip)
 
     def _find_origin(self, plan: Plan, settings: RepositorySettings) -> RepositoryOrigin:
         """Return the URL by which the repository's manifests refer to it, without credentials."""

@@ -36,12 +36,21 @@ async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[Hos
 async def test_each_way_to_name_a_commit_gets_a_plan(shop: HostedRepository) -> None:
     sha = shop.propose(CHANGE).sha
     shop.branches.git("update-ref", "refs/pull/7/head", sha)
+    shop.commit_to_main({"app/later.yaml": make_config_map("later")})
 
     for tag, metadata in ((sha, {}), ("build", {"commit": sha[:8]}), ("build", {"pr": "7"})):
         plan = await shop.server.plan(WEB, {"tag": tag, "metadata": metadata})
         assert "red → blue" in plan["headline"]
         assert plan["risk"] == "review"
         assert [file["path"] for file in plan["changedFiles"]] == ["app/theme.yaml"]
+
+
+async def test_a_merged_commit_is_not_compared_with_itself(shop: HostedRepository) -> None:
+    tip = await shop.server.plan(WEB, {"tag": shop.commit_to_main(CHANGE)})
+    rollback = await shop.server.plan(WEB, {"tag": shop.branches.main})
+
+    assert "red → blue" in tip["headline"]
+    assert "blue → red" in rollback["headline"]
 
 
 async def test_a_request_without_a_commit_or_with_config_is_invalid(shop: HostedRepository) -> None:
