@@ -1,18 +1,21 @@
 """On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51)."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from foretell.discovery.questions import Question
 from foretell.discovery.revisions import RepositoryOrigin
-from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_source
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
-from foretell.errors import InvalidRequest
+from foretell.errors import AgentUnavailable, InvalidRequest
 from foretell.gate.change import PlannedChange
 from foretell.gate.commit import conclude_commit
 from foretell.gate.planner import Planner
@@ -27,6 +30,7 @@ from foretell.system.sandbox import reject_expensive_input
 from foretell.system.sources import Sources
 from foretell.text.urls import Url, parse_url_or_path
 
+T = TypeVar("T")
 _HISTORY_DEPTH = 1000
 """How many commits of each side are searched for a merge base that the forge didn't supply."""
 
@@ -66,7 +70,9 @@ class PullRequestSteps:
     ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
-        revisions = await self._find_revisions(plan, settings, workspace.target_branch)
+        revisions = await _retry_briefly(
+            partial(self._find_revisions, plan, settings, workspace.target_branch)
+        )
         change = await self._read_change(plan, settings, revisions)
         names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
         all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
@@ -168,7 +174,9 @@ class PullRequestSteps:
     ) -> PlannedChange:
         with mask_errors():
             fetched = [
-                await fetch_source(source, self._sources, self._tools, plan.id)
+                await _retry_briefly(
+                    partial(fetch_source, source, self._sources, self._tools, plan.id)
+                )
                 for source in revisions
             ]
             changes = await self._sources.compare(*fetched)
@@ -176,6 +184,18 @@ class PullRequestSteps:
         files = PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
         with reject_expensive_input("finding the deployments of the repository"):
             return await self._tools.isolation.run(read_pull_request, files)
+
+
+async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
+    """Retry an outage of the git host as an agent does. The queue would until the deadline."""
+    attempt = 1
+    while True:
+        try:
+            with limit_attempts(attempt, is_local=False):
+                return await fetch()
+        except AgentUnavailable:
+            await asyncio.sleep(2 ** (attempt - 1))
+            attempt += 1
 
 
 def _ask_about_policy(name: str) -> Question:

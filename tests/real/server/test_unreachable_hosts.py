@@ -61,8 +61,15 @@ async def test_an_outage_blocks_only_changes_to_that_release(shop: HostedReposit
     assert "deletes theme" in (await shop.wait_for_check(deletion.sha)).output["summary"]
 
 
-async def test_an_unreachable_repository_fails_after_a_few_attempts(shop: HostedRepository) -> None:
-    await shop.apply_agent("manifests", {"path": "app", "repoURL": f"{CHART_HOST}/shop.git"})
+@pytest.mark.parametrize("has_own_inventory", [False, True])
+async def test_an_unreachable_repository_fails_after_a_few_attempts(
+    shop: HostedRepository, has_own_inventory: bool
+) -> None:
+    url = f"{CHART_HOST}/shop.git"
+    if has_own_inventory:
+        await shop.apply({"repository": {"url": url}})
+    else:
+        await shop.apply_agent("manifests", {"path": "app", "repoURL": url})
 
     pull = await shop.open({"README.md": "Shop"})
 
