@@ -70,6 +70,7 @@ class DisplayStatus(StrEnum):
     UNKNOWN = "unknown"
     COMPUTING = "computing"
     CHANGED = "changed"
+    UNDEPLOYED = "undeployed"
     UNSUPPORTED = "unsupported"
     UNCHANGED = "unchanged"
 

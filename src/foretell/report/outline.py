@@ -97,8 +97,12 @@ class Outline:
         lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
         # Sentences of their own, or the rows, say what restarts.
         lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
-        lines = self._name_places_once(sort_lines([*lines, *self._list_notices()]))
-        return [*lines, *list_undeployed_notes(self.undeployed, self.places)]
+        return self._name_places_once(sort_lines([*lines, *self._list_notices()]))
+
+    @cached_property
+    def undeployed_notes(self) -> list[FindingLine]:
+        """The lines about lagging targets, which follow the pull request's own changes."""
+        return list_undeployed_notes(self.undeployed, self.places)
 
     def _name_places_once(self, lines: list[FindingLine]) -> list[FindingLine]:
         """If all alerts are about all places that change, only the first mention lists them."""

@@ -84,6 +84,7 @@ def print_report(console: Console, report: CommitReport) -> None:
         console.print()
         _print_lines(console, outline.alerts)
     _print_changes(console, outline)
+    _print_lines(console, outline.undeployed_notes)
     console.print(Text(f"\n{escape_invisible(outline.format_footer())}", style="dim"))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))

@@ -15,14 +15,14 @@ def list_undeployed_notes(groups: Sequence[Edit], places: Places) -> list[Findin
     """Return a line for each change group, with its main change or the reason why it has none."""
     lines = []
     for group in groups:
-        where = places.locate_applications(group.targets)
+        where = places.locate_applications(group.targets) or f" on {places.describe(group.targets)}"
         first = group.targets[0]
         if first.has_changes:
             lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))
         else:
-            causes = [doubt.detail for doubt in list_open_doubts(first)]
+            causes = [diagnostic.detail for diagnostic in list_open_doubts(first)]
             text = f"{where}: {causes[0]}" if causes else where
-            lines.append(FindingLine(Severity.NOTE, "Not compared with the deployed version", text))
+            lines.append(FindingLine(Severity.NOTE, "Pre-existing problem", text))
     return lines
 
 

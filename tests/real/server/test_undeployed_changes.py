@@ -53,13 +53,14 @@ async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedR
 
     comment, _ = await shop.server.wait_for_report()
     assert "Foretell: No changes from this pull request" in comment
-    assert "merged, not yet deployed" in comment
+    assert "**Merged, not yet deployed** on eu" in comment
     assert "-  name: flags" in comment
 
     plan = await shop.read_newest_plan()
     assert plan["targets"][0]["agents"][0]["matchesTargetBranch"]
     page = await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
     assert "Merged, not yet deployed" in page
+    assert "Destructive" not in page
 
 
 async def test_equal_renders_are_a_proof(shop: HostedRepository) -> None:

@@ -7,9 +7,10 @@ from typing import NamedTuple
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import aggregate_has_changes
-from foretell.model.summary import LineCounts, TargetCategory
+from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
 from foretell.report.edits import SharedChange
+from foretell.report.headline import DisplayStatus
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
 from foretell.report.hunks import list_hunks, sort_hunks
 from foretell.report.sentences import format_predicate, list_facts, name_object
@@ -128,11 +129,7 @@ class EditView:
 
 def find_inline_diff(plan: TargetsView) -> EditView | None:
     """Return the view of the plan's only change group, if its diffs are short enough to inline."""
-    changed = [
-        row
-        for row in plan.edits
-        if row.edit.category is TargetCategory.CHANGED and not row.edit.targets[0].is_undeployed
-    ]
+    changed = [row for row in plan.edits if DisplayStatus.CHANGED in row.statuses]
     if plan.is_computing or len(changed) != 1:
         return None
 

@@ -104,6 +104,9 @@ class EditRow:
     def statuses(self) -> list[DisplayStatus]:
         """All statuses that apply, such as blocked or changed, the worst first."""
         target = self.edit.targets[0]
+        if target.is_undeployed and target.has_changes:
+            return [DisplayStatus.UNDEPLOYED]
+
         has_status = {
             DisplayStatus.BLOCKED: is_blocked(target),
             DisplayStatus.DELETES: is_breaking(target)
@@ -230,7 +233,7 @@ class TargetsView:
 
     def __init__(self, report: CommitReport, new_ids: Container[str] = ()) -> None:
         targets = sorted(
-            report.targets, key=lambda item: rank_rollout(item.target.environment_name)
+            report.targets, key=lambda rollup: rank_rollout(rollup.target.environment_name)
         )
         self.outline = Outline(report)
         self.is_computing = report.is_computing
@@ -328,7 +331,7 @@ class PlanView(TargetsView):
         """The digests of the edits that can be marked as reviewed."""
         edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
         return frozenset(
-            row.edit.review_digest for row in edits if row.edit.category is TargetCategory.CHANGED
+            row.edit.review_digest for row in edits if DisplayStatus.CHANGED in row.statuses
         )
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:

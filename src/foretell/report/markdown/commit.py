@@ -80,7 +80,9 @@ def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
     changes = _format_changes(outline, budget // 6) if lists_changes else ""
     effects = " ".join(map(format_text, outline.list_effects(lists_changes=lists_changes)))
     links = _format_page_links(outline.report)
-    for part in (effects, changes, open_diffs, *_format_folded_names(outline, budget // 12), links):
+    folded = _format_folded_names(outline, budget // 12)
+    undeployed = format_finding_lines(outline.undeployed_notes, budget // 12)
+    for part in (effects, changes, open_diffs, *folded, undeployed, links):
         # The open diffs are nowhere else, so they keep their room.
         if part is open_diffs or len("\n\n".join([*parts, part, open_diffs])) <= budget:
             parts.append(part)
