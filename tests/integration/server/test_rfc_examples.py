@@ -99,7 +99,8 @@ async def test_terraform_cloud_changes_1_of_3_regions(demo: ExampleServer) -> No
         ("production", "us-east-1", True, changes),
     ]
 
-    changed = plan["targets"][-1]
+    *unchanged, changed = plan["targets"]
+    assert [target["message"] for target in unchanged] == [None, None]
     assert '+ "s3:GetObject",' in changed["diff"]["raw"]
     assert "Plan: 0 to add, 2 to change, 0 to destroy." in changed["diff"]["raw"]
     assert changed["agents"][0]["compared"]["proposedCommit"] == demo.terraform_branches.head

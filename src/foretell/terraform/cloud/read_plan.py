@@ -392,12 +392,20 @@ async def read_plan(
     await invocation.client.archive_configuration_version(progress.configuration_version)
     soft_failed = _SOFT_FAILED_NOTE if run.stage is Stage.SOFT_FAILED else ""
     notes = (note, output.note, *plan_result.notes, soft_failed, *map(str, evaluations))
-    parts = (*notes, _describe_run(invocation, progress, run), variables_note)
-    message = "; ".join(part for part in parts if part)
+    message = "; ".join(filter(None, (*notes, variables_note)))
+
+    # A run without news is listed only under "About this plan".
+    diagnostics = plan_result.doubts
+    run_link = invocation.secrets.mask(_describe_run(invocation, progress, run))
+    if plan_result.result.has_changes is False and not (message or failure):
+        diagnostics += (Doubt(Reason.REMARK, run_link, is_standing=True),)
+    else:
+        message = "; ".join(filter(None, (message, run_link)))
+
     return Done(
         results=(plan_result.result,),
-        notes=(invocation.secrets.mask(message),),
-        doubts=plan_result.doubts,
+        notes=(invocation.secrets.mask(message),) if message else (),
+        doubts=diagnostics,
         phases=_make_phases(invocation, progress),
         failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
         compared=ComparedRevisions(
@@ -465,7 +473,7 @@ def _describe_run(invocation: CloudInvocation, progress: Progress, run: Run) -> 
         f"{config.template.workspace}/runs/{run.id}"
     )
     commit = progress.commit[:12] or "uncommitted"
-    return f"commit {commit}, {progress.configuration_version}, {url}"
+    return f"the run is {url} (commit {commit}, {progress.configuration_version})"
 
 
 def _make_phases(invocation: CloudInvocation, progress: Progress) -> tuple[Phase, ...]:
