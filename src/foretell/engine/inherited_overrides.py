@@ -6,11 +6,12 @@ merge group. Such a plan inherits an earlier override if two digests match:
 - The *denial digest* covers what the person saw: the target branch, the target, its diffs, the
   version of the rule and its messages.
 - The *content digest* covers what a diff can hide, such as a masked secret: the pull request's
-  changed files, and the hashes of the unmasked results.
+  changed files, and the hashes of the unmasked results. A result whose diff contains the head's SHA
+  has another hash after each push, so only the files cover it.
 
 A merge group also has the files of other pull requests, so only its denial digest can match. In
-exchange, the override must be in effect on the exact head that was queued. A pipeline follows the
-same rules in `merges/overrides.py`.
+exchange, the override must be in effect on the exact head that was queued. A pipeline's
+overrides are in `merges/overrides.py`.
 """
 
 import re
@@ -95,16 +96,18 @@ def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> 
         for verdict in rollup.verdicts
         if (verdict.policy, verdict.rule) == (policy, rule)
     ]
-    head = _compile_head_pattern(plan)
-    diffs = [head.split(result.diff or "") for result in rollup.results]
+    sha_pattern = _compile_head_pattern(plan)
+    diffs = [re.split(sha_pattern, result.diff or "") for result in rollup.results]
     target = rollup.target.deployment, rollup.target.ref
     return digest("denial1", plan.request.webhook.base_branch, target, diffs, verdicts)
 
 
 def _digest_content(plan: Plan, rollup: TargetRollup) -> str:
-    head = _compile_head_pattern(plan)
+    sha_pattern = _compile_head_pattern(plan)
     hashes = [
-        result.content_hash for result in rollup.results if not head.search(result.diff or "")
+        result.content_hash
+        for result in rollup.results
+        if not sha_pattern.search(result.diff or "")
     ]
     return digest("content1", plan.request.webhook.change_digest or plan.request.tag, hashes)
 

@@ -13,7 +13,10 @@ from foretell.model.summary import PlanReport
 
 
 async def save_repository_targets(tx: Tx, plan: Plan, targets: Sequence[PlannedTarget]) -> None:
-    """Save the targets of a repository's default branch, unless the plan covers only some."""
+    """Save the targets of the plan's base, unless the plan covers only some.
+
+    The webhook's plans count only for the default branch. Other plans don't record which that is.
+    """
     webhook = plan.request.webhook
     if plan.request.has_selectors or webhook.base_branch != webhook.default_branch:
         return

@@ -336,7 +336,7 @@ class OverrideTx(Protocol):
     async def list_overridden_denials(
         self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
     ) -> Sequence[OverriddenDenial]:
-        """Return those of all plans of the pull requests, unless the token was revoked since."""
+        """Return the pull requests' overridden denials, except those of revoked tokens."""
 
     async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
         """Replace the JSON report of a completed plan and increment its override count."""

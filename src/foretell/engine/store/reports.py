@@ -18,7 +18,7 @@ class CheckNotice:
     """The content of a check for a commit that has no plan.
 
     Attributes:
-        title: Plain text that makes sense alone, because a commit status has no summary.
+        title: Self-contained plain text, because a commit status has no summary.
         summary: Markdown.
         conclusion: None keeps the check pending.
     """
@@ -30,7 +30,7 @@ class CheckNotice:
 
 @dataclass(frozen=True, slots=True)
 class PostedNotice:
-    """A notice for one head. It owns the check as a plan would, until a newer plan claims that."""
+    """A notice for one head. It owns the check as a plan would, until a newer plan does."""
 
     id: str
     created_at: datetime

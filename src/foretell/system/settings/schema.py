@@ -260,7 +260,7 @@ class PlanLimitSettings(_SettingsGroup):
     """How long a plan is kept."""
     github_plan_retention: Duration = _DEFAULT_LIMITS.github_retention
     """How long a pull request's plan is kept, unless it's superseded or the pull request is
-    closed."""
+    closed without a merge."""
 
     def make_plan_limits(self) -> PlanLimits:
         """Return the limits for new plans."""

@@ -1,5 +1,7 @@
 """What runs where: the deployments of a workspace, and their targets. No config is shown."""
 
+from operator import attrgetter
+
 from fastapi import APIRouter, Request, Response
 
 from foretell.engine.store.rows import ObservedTarget
@@ -53,7 +55,7 @@ async def list_deployments(request: Request, access: Viewer) -> Response:
     },
 )
 async def list_targets(request: Request, access: Viewer) -> Response:
-    """A deployment with `repository` has those that its newest plan found on the target branch."""
+    """For a deployment with `repository`, lists the targets that its newest plan found."""
     targets = await load_deployed_targets(get_services(request), access)
     return make_json_response(encode(TargetListDocument(targets=tuple(targets))))
 
@@ -67,8 +69,10 @@ async def load_deployed_targets(services: Services, access: Access) -> list[Depl
         observed = await tx.list_observed_targets(deployment.id)
 
     if deployment.repository:
-        documents = [_describe_repository_target(item) for item in observed if item.deployment]
-        return sorted(documents, key=lambda item: (item.environment_name, item.resource_identifier))
+        documents = [
+            _describe_repository_target(target) for target in observed if target.deployment
+        ]
+        return sorted(documents, key=attrgetter("environment_name", "resource_identifier"))
 
     observed_versions = {}
     for target in observed:
