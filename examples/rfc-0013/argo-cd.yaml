@@ -41,5 +41,5 @@ policies:
                 not prunes(input.cr.current)
                 some change in input.manifest.changes
                 change.action == "delete"
-                message := sprintf("turn on pruning and delete %s in separate steps", [change.name])
+                message := sprintf("one change must not both turn on pruning and delete %s", [change.name])
             }

@@ -50,6 +50,7 @@ async def run_demo(directory: Path) -> None:
         for name, address in {**demo.addresses, "GitHub": github_url}.items():
             print(f"    fake {name}: {address}")
         print("\nThe RFC's requests have an added `github` field where a comment needs one.")
+        print("Repeating a request makes a newer plan, to which the old page then links.")
 
         for example in demo.examples.values():
             await _show_example(server, example, github_url)
@@ -59,7 +60,7 @@ async def run_demo(directory: Path) -> None:
         await _open_pull_requests(demo)
 
         code = await _create_login_code(server.backend)
-        print("\nOpen this link first. It signs you in once, and lists the open pull requests:\n")
+        print("\nTo see the pages, sign in with this link. It works once:\n")
         print(f"    {server.client.base_url}/login?code={code}\n")
         print("You can also sign in with the token above. Press Ctrl-C to stop.", flush=True)
         await stopping.wait()
@@ -84,7 +85,8 @@ async def _show_plan(
     print(f"\n== {title}\n")
     print(f"    curl -sS -X POST {url}{path}/plan \\")
     print(f'      -H "Authorization: Bearer {server.token}" -H "Prefer: wait=30" \\')
-    print(f"      -d {shlex.quote(json.dumps(request))}\n")
+    print(f"      -d {shlex.quote(json.dumps(request))} \\")
+    print("      | python3 -m json.tool\n")
     print(f"    Result:  {plan['headline']}")
     print(f"    Summary: {counts}")
     print(f"    Page:    {url}{make_page_path(workspace, deployment, plan['id'])}")

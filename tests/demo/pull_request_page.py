@@ -1,5 +1,6 @@
 """A web page for each pull request of the fake GitHub, with its comments and checks."""
 
+import re
 from html import escape
 
 from fastapi import FastAPI
@@ -21,6 +22,12 @@ def create_app(github: FakeGithub) -> FastAPI:
     app = FastAPI()
     markdown = MarkdownIt().enable("table")
 
+    @app.get("/")
+    async def list_pull_requests() -> HTMLResponse:
+        paths = [f"{pull.repo.full_name}/pull/{pull.number}" for pull in github.pulls.values()]
+        links = "".join(f'<li><a href="/{path}">{path}</a>' for path in paths)
+        return HTMLResponse(f"<!doctype html><style>{_STYLE}</style><h1>Fake GitHub</h1>{links}")
+
     @app.get("/{owner}/{name}/pull/{number}")
     async def show_pull_request(owner: str, name: str, number: int) -> HTMLResponse:
         pull = github.pull(github.repo(f"{owner}/{name}"), number)
@@ -29,7 +36,9 @@ def create_app(github: FakeGithub) -> FastAPI:
 
         for comment in github.comments.values():
             if comment.repo is pull.repo and comment.number == number:
-                parts.append(f"<article>{markdown.render(comment.body)}</article>")
+                # GitHub turns a marker such as `[!NOTE]` into the color of a quote.
+                body = re.sub(r"\[![A-Z]+\]", "", comment.body)
+                parts.append(f"<article>{markdown.render(body)}</article>")
 
         parts.append("<h2>Checks</h2>")
         newest = {
