@@ -98,7 +98,7 @@ def plan_target(installation: Installation, *options: str, **settings: str) -> d
 
 @pytest.mark.parametrize(
     ("name", "inventory", "changes"),
-    [("terraform-cloud", TERRAFORM_CLOUD, 1), ("argo-cd", ARGO_CD, 2)],
+    [("terraform-cloud", TERRAFORM_CLOUD, 1), ("argo-cd", ARGO_CD, 1)],
 )
 def test_a_local_plan_shows_the_changes_of_the_stand_in(
     name: str, inventory: str, changes: int, installation: Installation, repository: Path

@@ -6,6 +6,7 @@ from datetime import datetime
 
 import pytest
 
+from foretell.engine.repository_plan import load_commit_report
 from foretell.engine.settle import settle
 from foretell.engine.store.rows import Step
 from foretell.errors import Unavailable
@@ -82,8 +83,9 @@ async def test_the_saved_document_equals_the_report(harness: EngineHarness) -> N
     plan, report = await harness.run_plan()
     async with harness.store.begin() as tx:
         document = await tx.get_report_json(plan.id)
+        commit = await load_commit_report(tx, plan, report)
     assert document is not None
-    assert document == encode_report(report)
+    assert document == encode_report(report, commit=commit)
     assert read_report(json.loads(document)).summary == report.summary
 
 
