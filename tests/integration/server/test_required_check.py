@@ -199,3 +199,18 @@ async def test_a_merge_group_is_not_mistaken_for_its_last_pull_request(
     group = await shop.enqueue(await shop.open(README), behind=ahead)
 
     assert (await shop.wait_for_check(group)).conclusion == "failure"
+
+
+async def test_a_draft_from_before_the_first_deployment_gets_a_check(
+    shop: HostedRepository,
+) -> None:
+    await shop.apply({"plan": {"enabled": False}, "repository": {"url": shop.url}})
+    pull = await shop.open(CHANGE, draft=True)
+    await shop.wait_for_events()
+    assert not shop.server.github.checks
+
+    await shop.apply_agent("manifests", {"path": "app"})
+    pull.update(draft=False)
+    await shop.announce(pull, "ready_for_review")
+
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"

@@ -296,6 +296,11 @@ async def _start_check(
     submitted: Sequence[Plan],
 ) -> PullRequestState:
     """Give a new head its check: `state.notice` if it lacks a plan, or else the plans' result."""
+    # A repository without deployments belongs to no workspace, so nothing may be written there.
+    # Its head stays unplanned, in case an admin adds the first deployment later.
+    if not deployments:
+        return replace(state, workspace_id=None)
+
     if state.notice is None:
         # The check waits for this state, so report again once it's saved.
         await tx.enqueue([Job(Step.REPORT, plan.id) for plan in submitted[-1:]])
@@ -306,9 +311,8 @@ async def _start_check(
             notice=None if submitted else UNAFFECTED,
         )
 
-    # A repository without deployments belongs to no workspace, so nothing may be written there.
-    workspace_id = next((workspace_id for workspace_id, _ in deployments), None)
-    if state.notice and workspace_id:
+    workspace_id, _ = deployments[0]
+    if state.notice:
         await post_notice(services, tx, workspace_id, state.pull_request, state.notice)
     return replace(state, workspace_id=workspace_id)
 
