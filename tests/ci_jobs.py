@@ -12,6 +12,7 @@ import yaml
 from foretell.system.clock import SystemClock
 from tests.services import gitlab
 from tests.services.github import FakeGithub
+from tests.support.paths import ROOT
 
 GITHUB_TOKEN = "ghs_canary"
 SUBMODULE = "<submodule>"
@@ -121,7 +122,7 @@ def make_gitlab_variables(address: str, branches: Branches) -> dict[str, str]:
 
 def read_component(**inputs: str) -> dict[str, Any]:
     """Return the jobs of the GitLab component by name, with `inputs` and `extends` resolved."""
-    text = (Path(__file__).parents[1] / "templates/pipeline.yml").read_text()
+    text = (ROOT / "templates/pipeline.yml").read_text()
     for name, spec in next(yaml.safe_load_all(text))["spec"]["inputs"].items():
         value = inputs.get(name, spec.get("default", ""))
         text = text.replace(f"$[[ inputs.{name} ]]", "false" if value is False else value)

@@ -15,6 +15,7 @@ from typing import Any
 import schemathesis
 
 from tests.e2e.program import make_inventory, open_installation, put_inventory, request_plan
+from tests.support.paths import ROOT
 
 WEBHOOK_SECRET = "the secret of the webhook"
 SETTINGS = {
@@ -61,7 +62,7 @@ def main(arguments: list[str]) -> int:
                 *(Path(__file__).with_suffix(".toml"), "run", f"{server.address}/openapi.json"),
                 *arguments,
             ],
-            env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[1]), **variables},
+            env={**os.environ, "PYTHONPATH": str(ROOT), **variables},
             check=False,
         )
         print(server.log.read_text(), end="")

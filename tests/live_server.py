@@ -15,9 +15,8 @@ from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import Backend
 from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
 from tests.services.github import app_key, serve_github
+from tests.support.paths import ROOT
 from tests.waiting import TIMEOUT
-
-ROOT = Path(__file__).parents[1]
 
 
 @dataclass

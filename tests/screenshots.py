@@ -24,9 +24,10 @@ from foretell.server.store.migrate import migrate_async
 from tests.fleet import PULL_REQUEST, Fleet, open_fleet
 from tests.integration.server.api.harness import serve_locally
 from tests.real.gitops import write_files
+from tests.support.paths import ROOT
 from tests.terraform_cloud_harness import commit, git
 
-ASSETS = Path(__file__).parents[1] / "docs" / "assets"
+ASSETS = ROOT / "docs" / "assets"
 WEB = """
 apiVersion: apps/v1
 kind: Deployment

@@ -1,13 +1,13 @@
 """The examples of the inventory reference are valid."""
 
 import re
-from pathlib import Path
 
 from foretell.engine.local import find_installed_agents
 from foretell.inventory.load import parse_inventory
 from foretell.system.settings import Settings
+from tests.support.paths import ROOT
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 
 
 def test_the_examples_are_valid() -> None:

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from foretell.cli.inventory.schema import format_schema
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 INVENTORY_KEY = re.compile(r"(?m)^(jobAgents|deployments|policies|discovery|checks|maskNames):")
 AGENT = "jobAgents: [{name: a, type: %s, config: %s}]"
 

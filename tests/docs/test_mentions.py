@@ -14,7 +14,6 @@ from foretell import cli, errors
 from foretell.cli.app import COMMANDS, app
 from foretell.model import verdict
 
-ROOT = Path(__file__).parents[2]
 Undocumented = Callable[..., list[str]]
 
 

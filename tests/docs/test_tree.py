@@ -4,9 +4,8 @@ import ast
 import re
 import subprocess
 from collections import Counter
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 # Each in two parts, so that this file passes its own check.
 FORBIDDEN = [

@@ -13,8 +13,8 @@ import httpx
 import pytest
 
 from tests.e2e.program import Installation
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
 TERRAFORM_CLOUD = """

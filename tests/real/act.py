@@ -17,7 +17,8 @@ from typing import Any
 import yaml
 
 from tests.ci_jobs import GITHUB_TOKEN
-from tests.real.workflows import ACTION_NAME, PROJECT
+from tests.real.workflows import ACTION_NAME
+from tests.support.paths import ROOT
 
 STAND_INS = Path(__file__).parent / "stand_ins"
 _TIMEOUT_SECONDS = 600
@@ -84,7 +85,7 @@ class Runner:
 
     def _list_repository_options(self, workflow: str) -> list[str]:
         """Return the options that make act read each action from a folder."""
-        text = workflow + (PROJECT / "action.yml").read_text()
+        text = workflow + (ROOT / "action.yml").read_text()
         folders = {}
         for repository, ref in re.findall(r"uses: ([\w-]+/[\w-]+)\S*@(\w+)", text):
             folders[f"{repository}@{ref}"] = self.home / "stand_ins" / repository
@@ -94,7 +95,7 @@ class Runner:
     def _copy_into_action(self, *paths: str) -> None:
         folder = self.home / "action"
         folder.mkdir(exist_ok=True)
-        subprocess.run(["cp", "--recursive", "--parents", *paths, folder], cwd=PROJECT, check=True)
+        subprocess.run(["cp", "--recursive", "--parents", *paths, folder], cwd=ROOT, check=True)
 
     def _run(self, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
         return subprocess.run(

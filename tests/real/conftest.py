@@ -27,6 +27,7 @@ from tests.real.operator_scenario import KillableClient
 from tests.real.postgres_server import PostgresServer
 from tests.real.processes import Processes
 from tests.real.programs.build import MissingProgram, find, get_cache_folder, read_version
+from tests.support.paths import ROOT
 
 _PROGRAM_PROPERTY = "real program"
 _SLOW_FIXTURE_BY_FILE = {
@@ -195,7 +196,7 @@ def server_postgres() -> Iterator[str]:
             server.stop()
 
 
-DOCUMENTED_POLICY = Path(__file__).parents[2] / "docs" / "guides" / "argo-cd-rbac.csv"
+DOCUMENTED_POLICY = ROOT / "docs" / "guides" / "argo-cd-rbac.csv"
 ACCOUNTS = {
     "foretell": DOCUMENTED_POLICY.read_text(encoding="utf-8"),
     # The documented permissions for temporary Applications in a separate project.

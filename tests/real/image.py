@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.real.programs.build import get_cache_folder
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 NAME = "localhost/foretell:test"
 _CACHED_STAGES = 5
 """How many untagged images stay in the cache. Each build adds up to four."""

@@ -32,9 +32,9 @@ from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start
 from tests.real.operator_pod import run_container
 from tests.real.processes import Processes, find_free_ports, is_listening
 from tests.real.programs.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
+from tests.support.paths import ROOT
 from tests.waiting import TIMEOUT
 
-ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples/operator"
 RUNNER_IMAGE = "foretell:1"
 BIN = Path(sys.executable).parent

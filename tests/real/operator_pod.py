@@ -7,7 +7,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-_RUNNER = Path(__file__).parents[2] / "tools/runner"
+from tests.support.paths import ROOT
+
+_RUNNER = ROOT / "tools/runner"
 # Otherwise, each Job spends as much time on imports as on OpenTofu.
 _PROCESSES = multiprocessing.get_context("forkserver")
 _PROCESSES.set_forkserver_preload([__name__, "pytest", "foretell.cli.app", "foretell.cli.runner"])

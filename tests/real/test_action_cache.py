@@ -19,8 +19,9 @@ import yaml
 from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
 from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, Server, serve
 from tests.real.act import STAND_INS
-from tests.real.workflows import ACTION, PROJECT
+from tests.real.workflows import ACTION
 from tests.services.github import FakeGithub, Fault, serve_github
+from tests.support.paths import ROOT
 
 STEPS = {
     step.get("id") or step.get("uses", "").split("@")[0]: step for step in ACTION["runs"]["steps"]
@@ -51,7 +52,7 @@ class Job:
     async def run(self, *command: str, **variables: str) -> dict[str, str]:
         """Run a command of the cache, or a script, and return its outputs."""
         if len(command) == 1:
-            command = (sys.executable, "-I", f"{PROJECT}/tools/action_cache.py", *command)
+            command = (sys.executable, "-I", f"{ROOT}/tools/action_cache.py", *command)
         (self.folder / "output").write_text("")
         env, folder = self.variables | variables, self.folder / "checkout"
         await asyncio.to_thread(subprocess.run, command, env=env, cwd=folder, check=True)

@@ -14,9 +14,8 @@ import httpx
 import pytest
 
 from tests.e2e.program import open_installation
+from tests.support.paths import ROOT
 from tests.waiting import TIMEOUT
-
-ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 UV = shutil.which("uv") or str(ROOT / ".uv" / "bin" / "uv")
 NAME = f"foretell-{version('foretell')}"
 WHEEL, SOURCE_ARCHIVE = f"{NAME}-py3-none-any.whl", f"{NAME}.tar.gz"

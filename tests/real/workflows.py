@@ -2,26 +2,26 @@
 
 import re
 from collections.abc import Mapping
-from pathlib import Path
 
 import yaml
 
-PROJECT = Path(__file__).parents[2]
-ACTION = yaml.safe_load((PROJECT / "action.yml").read_text())
+from tests.support.paths import ROOT
+
+ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
 ACTION_NAME = "OWNER/foretell@COMMIT"
 """What the docs call the action."""
 
 
 def read_documented_workflow(heading: str, page: str = "docs/guides/ci.md") -> str:
     """Return the first workflow below a heading of the page."""
-    section = (PROJECT / page).read_text().partition(f"# {heading}\n")[2]
+    section = (ROOT / page).read_text().partition(f"# {heading}\n")[2]
     return section.partition("```yaml\n")[2].partition("```")[0]
 
 
 def list_documented_workflows() -> dict[str, str]:
     """Return all workflows of the README and the guides, by names such as `ci-0`."""
     workflows = {}
-    for page in [PROJECT / "README.md", *sorted(PROJECT.glob("docs/guides/*.md"))]:
+    for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/guides/*.md"))]:
         for number, text in enumerate(re.findall(r"```yaml\n(.*?)```", page.read_text(), re.S)):
             if "runs-on:" in text:
                 workflows[f"{page.stem}-{number}"] = text

@@ -24,10 +24,11 @@ from tests.services.argocd import (
     read_policies,
 )
 from tests.services.argocd.application_set import generate_applications
+from tests.support.paths import ROOT
 
 URL = "https://github.com/shop/platform.git"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
-PERMISSIONS = Path(__file__).parents[3] / "docs/guides/argo-cd-rbac.csv"
+PERMISSIONS = ROOT / "docs/guides/argo-cd-rbac.csv"
 TOKEN = "canary-token-3d1c"
 
 

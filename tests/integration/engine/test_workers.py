@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from pathlib import Path
 from random import Random
 
 import pytest
@@ -28,6 +27,7 @@ from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter, run_worker
 from tests.integration.engine.faulty_store import FaultyStore
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
+from tests.support.paths import ROOT
 from tests.waiting import TIMEOUT
 
 INTERRUPT_EVERY = 100
@@ -162,7 +162,7 @@ async def test_a_worker_killed_at_every_point_between_two_commits_loses_nothing(
     await harness.save_inventory()
     process = await asyncio.create_subprocess_exec(  # noqa: TID251
         *(sys.executable, "-m", "tests.integration.engine.crashing_worker", harness.dsn),
-        cwd=Path(__file__).parents[3],
+        cwd=ROOT,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )

@@ -10,8 +10,9 @@ from foretell.errors import AgentRejected
 from foretell.model.result import Action, Done
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.live_server import read_code_block
+from tests.support.paths import ROOT
 
-PAGE = Path(__file__).parents[3] / "docs" / "guides" / "python.md"
+PAGE = ROOT / "docs" / "guides" / "python.md"
 KUSTOMIZE = """\
 #!/bin/sh
 [ "$1" = build ] || exit 2

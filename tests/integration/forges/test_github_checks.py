@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -22,6 +21,7 @@ from tests.integration.forges.harness import (
     supersede,
 )
 from tests.services.github import Fault
+from tests.support.paths import ROOT
 
 
 async def test_the_check_of_a_removed_target_is_skipped(harness: ReporterHarness) -> None:
@@ -422,7 +422,7 @@ async def test_the_fields_of_a_status_fit_their_limits(token_harness: ReporterHa
     assert all(len(name) <= 255 for name in contexts)
 
 
-DOCS = Path(__file__).parents[3] / "docs" / "guides" / "github.md"
+DOCS = ROOT / "docs" / "guides" / "github.md"
 ACCESS = {"Read and write": "write", "Read-only": "read"}
 
 

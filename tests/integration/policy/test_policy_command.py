@@ -5,10 +5,11 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("opa_program")
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "policies"
+EXAMPLES = ROOT / "examples" / "policies"
 RULE = 'package main\n\ndeny contains "no" if input.environment.name == "production"\n'
 INVENTORY = """\
 jobAgents: [{name: agent, type: test-runner}]

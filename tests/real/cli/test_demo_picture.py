@@ -14,7 +14,9 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-PICTURE = Path(__file__).parents[3] / "docs" / "assets" / "demo.svg"
+from tests.support.paths import ROOT
+
+PICTURE = ROOT / "docs" / "assets" / "demo.svg"
 FORETELL = Path(sys.executable).with_name("foretell")
 WINDOW_WIDTH, WINDOW_HEIGHT = 100, 30
 

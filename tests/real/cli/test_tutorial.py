@@ -6,7 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-TUTORIAL = Path(__file__).parents[3] / "docs" / "tutorial.md"
+from tests.support.paths import ROOT
+
+TUTORIAL = ROOT / "docs" / "tutorial.md"
 STEP = re.compile(r"(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```\n)?")
 COMMIT_ID = re.compile(r"\b[0-9a-f]{7,40}\b")
 

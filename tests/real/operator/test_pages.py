@@ -16,9 +16,9 @@ from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
 from tests.admission_cases import plan
 from tests.fleet import Fleet, open_fleet
-from tests.real.operator_cluster import ROOT
 from tests.real.operator_scenario import Scenario
 from tests.real.terraform_harness import TerraformHarness, get_result
+from tests.support.paths import ROOT
 
 
 @pytest.fixture

@@ -10,13 +10,13 @@ import pytest
 
 from tests.real.operator_cluster import (
     EXAMPLES,
-    ROOT,
     Cluster,
     Namespace,
     format_export,
     start_cluster,
     wait_for,
 )
+from tests.support.paths import ROOT
 from tests.waiting import TIMEOUT
 
 TUTORIAL = ROOT / "docs/guides/kubernetes-approvals.md"

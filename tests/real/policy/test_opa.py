@@ -14,8 +14,9 @@ from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
 from tests.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 from tests.programs import make_opa
+from tests.support.paths import ROOT
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "policies"
+EXAMPLES = ROOT / "examples" / "policies"
 
 
 class TestOpaProgram(OpaContract):

@@ -17,9 +17,10 @@ from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, writ
 from tests.e2e.program import FORETELL
 from tests.runner_pod import assert_no_secret
 from tests.services.github import serve_github
+from tests.support.paths import ROOT
 from tests.unit.terraform.plan.plan_samples import KEY, SECRET
 
-HOWTO = (Path(__file__).parents[3] / "docs/guides/apply.md").read_text()
+HOWTO = (ROOT / "docs/guides/apply.md").read_text()
 (MAIN,) = re.findall(r"(?s)```hcl\n(.*?)```", HOWTO)
 INVENTORY = """\
 jobAgents:

@@ -1,6 +1,5 @@
 import json
 import re
-from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
@@ -17,8 +16,9 @@ from foretell.inventory.selectors import (
 )
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
+from tests.support.paths import ROOT
 
-PAGE = Path(__file__).parents[3] / "docs/reference/selectors.md"
+PAGE = ROOT / "docs/reference/selectors.md"
 
 
 def make_variables(**resource: Any) -> dict[str, Any]:

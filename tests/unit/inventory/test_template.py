@@ -4,7 +4,6 @@ import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import timedelta
-from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
@@ -15,9 +14,10 @@ from foretell.errors import AgentRejected
 from foretell.inventory import template as templating
 from foretell.inventory.template import LIMITS, Templates
 from foretell.testing.agents import make_side
+from tests.support.paths import ROOT
 from tests.waiting import skip_time
 
-PAGE = Path(__file__).parents[3] / "docs/reference/templates.md"
+PAGE = ROOT / "docs/reference/templates.md"
 VARIABLES = {
     "release": {"name": "web", "version": {"tag": "1.10", "n": 3}},
     "resource": {"config": {"items": "kept", "a-b": [1, {"c": None}]}},

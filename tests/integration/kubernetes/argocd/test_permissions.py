@@ -1,6 +1,5 @@
 """The documented permissions are enough, and each one is needed."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,8 +16,9 @@ from tests.integration.kubernetes.argocd.harness import (
 )
 from tests.services.argocd import Policy, make_application, read_policies
 from tests.services.argocd.rbac import is_permitted
+from tests.support.paths import ROOT
 
-FILE = Path(__file__).parents[4] / "docs/guides/argo-cd-rbac.csv"
+FILE = ROOT / "docs/guides/argo-cd-rbac.csv"
 POLICIES = read_policies(FILE.read_text())
 AGENT_POLICIES = [policy for policy in POLICIES if policy.resource != "applicationsets"]
 """Only `foretell plan --argocd` reads ApplicationSets."""

@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,8 +14,9 @@ from foretell.system.http_server import serve_app
 from foretell.text.yaml import load_documents
 from tests.integration.server.api.harness import ApiHarness
 from tests.integration.server.api.test_oidc_access import GRANT, enable_oidc, make_oidc_token
+from tests.support.paths import ROOT
 
-PAGE = Path(__file__).parents[4] / "docs" / "guides" / "ci-oidc.md"
+PAGE = ROOT / "docs" / "guides" / "ci-oidc.md"
 SHA = "a" * 40
 EVENT = {
     "github.repository_owner": "acme",

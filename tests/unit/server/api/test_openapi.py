@@ -2,14 +2,14 @@
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from foretell.server.api.app import make_openapi_document
+from tests.support.paths import ROOT
 
-REFERENCE = Path(__file__).parents[4] / "docs" / "reference"
+REFERENCE = ROOT / "docs" / "reference"
 DOCUMENT: dict[str, Any] = json.loads(make_openapi_document())
 OPERATIONS = [
     (method.upper(), path, operation)

@@ -1,0 +1,5 @@
+"""Paths within the project."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
