@@ -17,7 +17,7 @@ from foretell.model.plan import InvocationId
 from foretell.model.result import Pending
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
+from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
 
 TOKEN = "token"
 URL = "https://git.example.test/shop.git"

@@ -23,7 +23,7 @@ from bench import Line, _fleets
 from foretell.system.programs import HELM, HELMFILE, KUSTOMIZE, Programs
 from foretell.system.settings import read_settings
 from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
-from tests.services.github import serve_github
+from tests.support.services.github import serve_github
 
 GOALS = {
     "readme": 0.06,

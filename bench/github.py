@@ -49,7 +49,7 @@ from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.settings import Settings
 from foretell.testing.clock import ManualClock
 from tests.contract.store.harness import StoreHarness
-from tests.services.github import FakeGithub, app_key
+from tests.support.services.github import FakeGithub, app_key
 
 ROUNDS = 3
 DIFFS, DIFF_BYTES = 300, 100_000

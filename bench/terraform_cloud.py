@@ -17,10 +17,10 @@ from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.services.in_process import call_in_process
-from tests.services.terraform_cloud.archivist import OBJECTS
-from tests.services.terraform_cloud.server import FakeTerraformCloud
-from tests.services.terraform_cloud.state import Access, Script
+from tests.support.services.in_process import call_in_process
+from tests.support.services.terraform_cloud.archivist import OBJECTS
+from tests.support.services.terraform_cloud.server import FakeTerraformCloud
+from tests.support.services.terraform_cloud.state import Access, Script
 
 WORKSPACES = 100
 PER_SECOND = 30

@@ -35,7 +35,7 @@ from tests.everyday.server import FLEET
 from tests.integration.server.api.github_events import SECRET, Pull, send_event
 from tests.real.cli.test_everyday_cases import claim
 from tests.real.git_server import serve_git
-from tests.services.github import serve_github
+from tests.support.services.github import serve_github
 
 ROUNDS = 30
 TARGETS = 6

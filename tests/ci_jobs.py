@@ -10,9 +10,9 @@ from typing import Any
 import yaml
 
 from foretell.system.clock import SystemClock
-from tests.services import gitlab
-from tests.services.github import FakeGithub
 from tests.support.paths import ROOT
+from tests.support.services import gitlab
+from tests.support.services.github import FakeGithub
 
 GITHUB_TOKEN = "ghs_canary"
 SUBMODULE = "<submodule>"

@@ -11,7 +11,7 @@ from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
-from tests.services.github import FakeGithub, app_key
+from tests.support.services.github import FakeGithub, app_key
 
 REPO = GithubRepository("acme", "shop")
 SHA = "a" * 40

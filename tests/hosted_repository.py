@@ -15,7 +15,7 @@ from tests.ci_jobs import Branches, Edits
 from tests.integration.server.api.github_events import Pull, send_event
 from tests.live_server import LiveServer, run_server
 from tests.real.git_server import serve_git
-from tests.services.github.models import Check
+from tests.support.services.github.models import Check
 from tests.waiting import TIMEOUT
 
 REPOSITORY = "acme/shop"

@@ -15,9 +15,9 @@ from foretell.system.settings import make_settings
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.testing.agents import FakeRateLimiter, agent_tools, make_context, make_side
 from foretell.testing.clock import ManualClock
-from tests.services.in_process import call_in_process
-from tests.services.terraform_cloud.server import FakeTerraformCloud
-from tests.services.terraform_cloud.state import Access, Script, Workspace
+from tests.support.services.in_process import call_in_process
+from tests.support.services.terraform_cloud.server import FakeTerraformCloud
+from tests.support.services.terraform_cloud.state import Access, Script, Workspace
 
 TOKEN = "tok-S3cr3t-of-the-team"
 READER_TOKEN = "tok-S3cr3t-of-a-reader"

@@ -14,7 +14,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
-from tests.services.argocd import (
+from tests.support.services.argocd import (
     ADMIN,
     Chart,
     Directory,

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from foretell.testing.agents import AgentCase, AgentContract
-from tests.services.terraform_cloud.state import Script
+from tests.support.services.terraform_cloud.state import Script
 from tests.terraform_cloud_harness import TOKEN, UPDATE_PLAN, open_terraform_cloud
 
 

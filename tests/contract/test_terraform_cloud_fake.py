@@ -14,9 +14,9 @@ from foretell.model.plan import InvocationId
 from foretell.model.result import Pending
 from foretell.terraform.cloud.run import ACTIVE_STATUSES, TERMINAL_STATUSES
 from tests.openapi_schema import OpenApiSchema, load_published_schema
-from tests.services.terraform_cloud.archivist import OBJECTS
-from tests.services.terraform_cloud.http import Call
-from tests.services.terraform_cloud.state import Delivery
+from tests.support.services.terraform_cloud.archivist import OBJECTS
+from tests.support.services.terraform_cloud.http import Call
+from tests.support.services.terraform_cloud.state import Delivery
 from tests.terraform_cloud_harness import (
     TOKEN,
     UPDATE_PLAN,

@@ -16,11 +16,11 @@ from foretell.system.http_server import serve_app
 from tests.ci_jobs import Branches
 from tests.live_server import LiveServer, read_example, run_server
 from tests.real.git_server import serve_git
-from tests.services.argocd import ADMIN, Chart, Directory, FakeArgoCD, RenderInputs
-from tests.services.github.rate_limits import Limits
-from tests.services.terraform_cloud.server import FakeTerraformCloud
-from tests.services.terraform_cloud.state import Access, Script
 from tests.support.paths import ROOT
+from tests.support.services.argocd import ADMIN, Chart, Directory, FakeArgoCD, RenderInputs
+from tests.support.services.github.rate_limits import Limits
+from tests.support.services.terraform_cloud.server import FakeTerraformCloud
+from tests.support.services.terraform_cloud.state import Access, Script
 
 OWNER = "myorg"
 PLATFORM_URL = f"https://github.com/{OWNER}/platform.git"

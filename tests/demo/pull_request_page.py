@@ -7,7 +7,7 @@ from fastapi import FastAPI
 from fastapi.responses import HTMLResponse
 from markdown_it import MarkdownIt
 
-from tests.services.github import FakeGithub
+from tests.support.services.github import FakeGithub
 
 _STYLE = """
 body { max-width: 55rem; margin: 1rem auto; padding: 0 1rem; font: 15px/1.5 sans-serif; }

@@ -1,4 +1,4 @@
-"""The stand-ins of `python -m tests.services` work with the installed program."""
+"""The stand-ins of `python -m tests.support.services` work with the installed program."""
 
 import json
 import re
@@ -65,7 +65,7 @@ deployments:
 @contextmanager
 def run_service(name: str) -> Iterator[tuple[str, dict[str, str]]]:
     """Start a stand-in on a free port, and yield its address and the settings that it prints."""
-    command = [sys.executable, "-m", "tests.services", name, "--port", "0"]
+    command = [sys.executable, "-m", "tests.support.services", name, "--port", "0"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

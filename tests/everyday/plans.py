@@ -18,7 +18,7 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.everyday.routes import URL
-from tests.services.github import serve_github
+from tests.support.services.github import serve_github
 
 
 @dataclass(frozen=True)

@@ -20,8 +20,8 @@ from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_varia
 from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, Server, serve
 from tests.real.act import STAND_INS
 from tests.real.workflows import ACTION
-from tests.services.github import FakeGithub, Fault, serve_github
 from tests.support.paths import ROOT
+from tests.support.services.github import FakeGithub, Fault, serve_github
 
 STEPS = {
     step.get("id") or step.get("uses", "").split("@")[0]: step for step in ACTION["runs"]["steps"]

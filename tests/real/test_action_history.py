@@ -10,7 +10,7 @@ from foretell.gate.reverts import _RECENT_COMMITS
 from tests.ci_jobs import Branches, make_github, make_github_variables, write_event
 from tests.real.act import Runner, make_workflow
 from tests.real.workflows import ACTION_NAME, read_documented_workflow
-from tests.services.github import serve_github
+from tests.support.services.github import serve_github
 
 HINT = "fetch the history"
 CLAIM = """\

@@ -25,8 +25,8 @@ from tests.real.act import DebianRunner, Runner
 from tests.real.image import Image
 from tests.real.test_action_cache import MAIN, publish_chart
 from tests.real.workflows import read_documented_workflow
-from tests.services.github import serve_github
-from tests.services.gitlab import FakeGitlab
+from tests.support.services.github import serve_github
+from tests.support.services.gitlab import FakeGitlab
 from tests.waiting import TIMEOUT
 
 INVENTORY = """\

@@ -15,7 +15,8 @@ import structlog
 
 from foretell.cli.app import run
 from foretell.kubernetes.argocd.server.discovery import MAX_DEPTH
-from tests.services.argocd import (
+from tests.support.paths import ROOT
+from tests.support.services.argocd import (
     Chart,
     Directory,
     FakeArgoCD,
@@ -23,8 +24,7 @@ from tests.services.argocd import (
     make_application,
     read_policies,
 )
-from tests.services.argocd.application_set import generate_applications
-from tests.support.paths import ROOT
+from tests.support.services.argocd.application_set import generate_applications
 
 URL = "https://github.com/shop/platform.git"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")

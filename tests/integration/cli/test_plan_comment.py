@@ -29,8 +29,8 @@ from tests.ci_jobs import (
     make_gitlab_variables,
     write_event,
 )
-from tests.services.github import FakeGithub, Fault, serve_github
-from tests.services.gitlab import TOKEN, FakeGitlab
+from tests.support.services.github import FakeGithub, Fault, serve_github
+from tests.support.services.gitlab import TOKEN, FakeGitlab
 
 # The test runner's diff shows the versions of both sides, which are the ids of their commits.
 INVENTORY = """\

@@ -14,7 +14,7 @@ from foretell.model.result import Status
 from foretell.model.verdict import Rule, Verdict
 from tests.fakes import FakeAgents, ScriptedValidator
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
-from tests.services.terraform_cloud.state import Script
+from tests.support.services.terraform_cloud.state import Script
 from tests.terraform_cloud_harness import (
     ENVIRON,
     TOKEN,

@@ -20,8 +20,8 @@ from tests.integration.forges.harness import (
     make_target,
     supersede,
 )
-from tests.services.github import Fault
 from tests.support.paths import ROOT
+from tests.support.services.github import Fault
 
 
 async def test_the_check_of_a_removed_target_is_skipped(harness: ReporterHarness) -> None:

@@ -15,8 +15,8 @@ from foretell.model.result import Status
 from tests.contract.store.harness import StoreHarness
 from tests.github_clients import SHA
 from tests.integration.forges.harness import OTHER_SHA, ReporterHarness, make_target, supersede
-from tests.services.github import Fault, Limits
-from tests.services.github.rate_limits import RateLimitCounter
+from tests.support.services.github import Fault, Limits
+from tests.support.services.github.rate_limits import RateLimitCounter
 
 
 async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(

@@ -26,7 +26,7 @@ from tests.fakes import FakeAgents
 from tests.github_clients import make_fake_github, open_client
 from tests.integration.engine.harness import EngineHarness, open_harness
 from tests.integration.server.api.github_events import MERGE_BASE, Pull
-from tests.services.github import FakeGithub, Fault
+from tests.support.services.github import FakeGithub, Fault
 
 REPOSITORY = "acme/shop"
 LABELS = {"github/owner": "acme", "github/repo": "shop"}

@@ -35,7 +35,7 @@ from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 from tests.github_clients import SHA, make_fake_github
 from tests.integration.server.api.github_events import SECRET, send_event
-from tests.services.github import FakeGithub, app_key, serve_github, shapes
+from tests.support.services.github import FakeGithub, app_key, serve_github, shapes
 from tests.waiting import TIMEOUT
 
 CHECKS = {"foretell / production / eu", "foretell / production / us"}

@@ -20,7 +20,7 @@ from tests.integration.server.api.github_events import Pull, make_sha, send_even
 from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
 from tests.integration.server.store.test_upgrade import execute
 from tests.live_server import LiveServer, run_server
-from tests.services.github import app_key, serve_github
+from tests.support.services.github import app_key, serve_github
 from tests.waiting import TIMEOUT
 
 WEB = "/v1/workspaces/shop/deployments/web"

@@ -34,7 +34,7 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.real.gitops import CANARY, URL, manifest
-from tests.services.github import serve_github
+from tests.support.services.github import serve_github
 
 DENIED = "uses the host's network"
 INCOMPLETE = "see all changes of this target"

@@ -20,8 +20,8 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.everyday.plans import Shop
-from tests.services.github import FakeGithub, serve_github
-from tests.services.github.models import Comment, Pull
+from tests.support.services.github import FakeGithub, serve_github
+from tests.support.services.github.models import Comment, Pull
 
 KEY = "canary-plan-key-" + "k" * 16
 DATABASE, SECRET = "prod/database.yaml", "prod/secret.yaml"

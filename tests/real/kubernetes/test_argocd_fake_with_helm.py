@@ -10,7 +10,7 @@ import pytest
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.result import KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
-from tests.services.argocd import ADMIN, FakeArgoCD, HelmFolder, make_application
+from tests.support.services.argocd import ADMIN, FakeArgoCD, HelmFolder, make_application
 
 URL = "https://git.example.test/shop.git"
 HELPERS = """\

@@ -28,9 +28,9 @@ from tests.ci_jobs import (
 )
 from tests.e2e.program import FORETELL
 from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
-from tests.services.github import FakeGithub, Fault, serve_github
-from tests.services.gitlab import FakeGitlab
 from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+from tests.support.services.github import FakeGithub, Fault, serve_github
+from tests.support.services.gitlab import FakeGitlab
 from tests.terragrunt_repository import create_units, list_units
 
 KEY = "canary-plan-key-" + "k" * 16

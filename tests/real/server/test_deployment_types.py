@@ -14,7 +14,7 @@ from tests.hosted_repository import (
     host_repository,
     make_config_map,
 )
-from tests.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
+from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 INVENTORY = """\
 jobAgents: [{name: files, type: manifests, config: {path: app}}]

@@ -29,7 +29,7 @@ from tests.integration.server.api.test_webhook_installation import (
 )
 from tests.real.git_server import serve_git
 from tests.real.gitops import CANARY, CHART, DEPLOYMENT, manifest
-from tests.services.github import app_key, serve_github
+from tests.support.services.github import app_key, serve_github
 
 ORIGIN = "https://github.com/acme/shop"
 WORKSPACE = """\

@@ -17,7 +17,7 @@ from tests.hosted_repository import (
     make_config_map,
 )
 from tests.real.gitops import CANARY, manifest
-from tests.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
+from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}
 FILES = {

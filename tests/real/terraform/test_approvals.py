@@ -28,8 +28,8 @@ from tests.ci_jobs import (
     write_event,
 )
 from tests.e2e.program import FORETELL
-from tests.services.github import serve_github
-from tests.services.gitlab import FakeGitlab
+from tests.support.services.github import serve_github
+from tests.support.services.gitlab import FakeGitlab
 
 KEY = "canary-plan-key-" + "k" * 16
 HASH = re.compile(r"p2:[0-9a-f]{64}")

@@ -15,7 +15,7 @@ from foretell.forges.github.auth import (
 )
 from foretell.testing.clock import ManualClock
 from tests.github_clients import REPO, make_app_auth, make_fake_github, make_http, open_client
-from tests.services.github import FakeGithub, Fault, app_key, public_key
+from tests.support.services.github import FakeGithub, Fault, app_key, public_key
 
 
 def count_token_requests(fake: FakeGithub) -> int:

@@ -20,7 +20,7 @@ from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.github_clients import API, REPO, SHA, make_fake_github, open_client
-from tests.services import gitlab
+from tests.support.services import gitlab
 
 
 async def test_closed_pull_requests_do_not_hide_a_merged_one() -> None:

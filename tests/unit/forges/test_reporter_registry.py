@@ -13,7 +13,7 @@ from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_settings
 from foretell.testing.agents import FakeRateLimiter
 from tests.github_clients import make_fake_github
-from tests.services.github import app_key, serve_github
+from tests.support.services.github import app_key, serve_github
 
 
 async def connect(**settings: Any) -> Any:

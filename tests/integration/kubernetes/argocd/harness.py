@@ -16,7 +16,7 @@ from foretell.model.result import Done, KindResult
 from foretell.system.memory_cache import MemoryCache
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from foretell.testing.clock import ManualClock
-from tests.services.argocd import (
+from tests.support.services.argocd import (
     ADMIN,
     Chart,
     Content,

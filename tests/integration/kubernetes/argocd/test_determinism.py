@@ -15,7 +15,7 @@ from tests.integration.kubernetes.argocd.harness import (
     get_manifest,
     open_argocd,
 )
-from tests.services.argocd import Directory, RenderInputs
+from tests.support.services.argocd import Directory, RenderInputs
 
 
 @pytest.fixture

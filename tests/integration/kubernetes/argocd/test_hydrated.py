@@ -16,7 +16,7 @@ from tests.integration.kubernetes.argocd.harness import (
     make_source,
     open_argocd,
 )
-from tests.services.argocd import Directory, make_application
+from tests.support.services.argocd import Directory, make_application
 
 BRANCH = "environments/dev"
 

@@ -14,7 +14,7 @@ from tests.integration.kubernetes.argocd.harness import (
     index_by_kind,
     open_argocd,
 )
-from tests.services.argocd import Directory
+from tests.support.services.argocd import Directory
 
 REVISION = IgnoreEntry(kind="Application", pointers=("/spec/source/targetRevision",))
 

@@ -20,7 +20,7 @@ from tests.integration.kubernetes.argocd.harness import (
     make_source,
     open_argocd,
 )
-from tests.services.argocd import Directory, make_application, read_policies
+from tests.support.services.argocd import Directory, make_application, read_policies
 
 READ_ONLY_POLICIES = read_policies("p, r, applications, get, */*, allow\n")
 

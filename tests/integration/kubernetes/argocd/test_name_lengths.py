@@ -14,7 +14,7 @@ from tests.integration.kubernetes.argocd.harness import (
     make_source,
     open_argocd,
 )
-from tests.services.argocd import RenderInputs, make_application
+from tests.support.services.argocd import RenderInputs, make_application
 
 MAX_LENGTHS = (20, 24, 53, 63)
 TRACKING = st.sampled_from(["annotation", "label", "annotation+label"])

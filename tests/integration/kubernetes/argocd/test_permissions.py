@@ -14,9 +14,9 @@ from tests.integration.kubernetes.argocd.harness import (
     make_source,
     open_argocd,
 )
-from tests.services.argocd import Policy, make_application, read_policies
-from tests.services.argocd.rbac import is_permitted
 from tests.support.paths import ROOT
+from tests.support.services.argocd import Policy, make_application, read_policies
+from tests.support.services.argocd.rbac import is_permitted
 
 FILE = ROOT / "docs/guides/argo-cd-rbac.csv"
 POLICIES = read_policies(FILE.read_text())

@@ -26,8 +26,14 @@ from tests.integration.kubernetes.argocd.harness import (
     open_argocd,
     render_config_map,
 )
-from tests.services.argocd import ADMIN, Directory, RenderInputs, make_application, read_policies
-from tests.services.argocd.faults import EXHAUSTED, ApiError, Fault
+from tests.support.services.argocd import (
+    ADMIN,
+    Directory,
+    RenderInputs,
+    make_application,
+    read_policies,
+)
+from tests.support.services.argocd.faults import EXHAUSTED, ApiError, Fault
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from tests.integration.kubernetes.argocd.harness import (
     make_source,
     open_argocd,
 )
-from tests.services.argocd import Directory, RenderInputs, make_application
+from tests.support.services.argocd import Directory, RenderInputs, make_application
 
 OTHER_URL = "https://git.example.test/other.git"
 HEAD = {"repository": URL, "commit": "{{ version.tag }}"}

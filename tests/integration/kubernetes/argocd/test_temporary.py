@@ -27,7 +27,7 @@ from tests.integration.kubernetes.argocd.harness import (
     open_argocd,
     render_config_map,
 )
-from tests.services.argocd import Directory, Plugin, RenderInputs, make_application
+from tests.support.services.argocd import Directory, Plugin, RenderInputs, make_application
 from tests.waiting import TIMEOUT, skip_time
 
 

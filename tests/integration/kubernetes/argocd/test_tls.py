@@ -21,7 +21,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.server.client import connect
 from foretell.system.clock import SystemClock
 from foretell.system.network import Network
-from tests.services.argocd import ADMIN, FakeArgoCD
+from tests.support.services.argocd import ADMIN, FakeArgoCD
 
 
 class _ApplicationHandler(BaseHTTPRequestHandler):

@@ -27,8 +27,8 @@ from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.system.settings.agents import make_settings_model
 from tests.integration.server.api.github_events import SECRET, Pull, make_sha, send_event
-from tests.services.github import Comment, FakeGithub, app_key, serve_github
-from tests.services.github.request import Response
+from tests.support.services.github import Comment, FakeGithub, app_key, serve_github
+from tests.support.services.github.request import Response
 from tests.waiting import TIMEOUT
 
 REPOSITORY = "acme/shop"

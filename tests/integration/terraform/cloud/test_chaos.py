@@ -11,7 +11,7 @@ import pytest
 
 from foretell.errors import AgentUnavailable
 from foretell.model.result import Done, Pending
-from tests.services.terraform_cloud.faults import Failure, Fault
+from tests.support.services.terraform_cloud.faults import Failure, Fault
 from tests.terraform_cloud_harness import TerraformCloudHarness, open_terraform_cloud
 
 FAILURES: list[Failure | int] = [

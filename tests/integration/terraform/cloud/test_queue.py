@@ -17,8 +17,8 @@ from foretell.terraform.cloud.invocation import (
     MAX_PENDING,
     MAX_PREPARING,
 )
-from tests.services.in_process import call_in_process
-from tests.services.terraform_cloud.state import Organization
+from tests.support.services.in_process import call_in_process
+from tests.support.services.terraform_cloud.state import Organization
 from tests.terraform_cloud_harness import (
     TerraformCloudHarness,
     open_terraform_cloud,

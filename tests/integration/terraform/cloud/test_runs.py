@@ -25,10 +25,10 @@ from foretell.terraform.cloud.invocation import CreatedRuns
 from foretell.terraform.cloud.run import make_message_prefix
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from tests.services.in_process import call_in_process
-from tests.services.terraform_cloud.archivist import OBJECTS
-from tests.services.terraform_cloud.faults import Failure, Fault
-from tests.services.terraform_cloud.state import Delivery
+from tests.support.services.in_process import call_in_process
+from tests.support.services.terraform_cloud.archivist import OBJECTS
+from tests.support.services.terraform_cloud.faults import Failure, Fault
+from tests.support.services.terraform_cloud.state import Delivery
 from tests.terraform_cloud_harness import (
     TOKEN,
     UPDATE_PLAN,

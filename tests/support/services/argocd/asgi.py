@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from foretell.system.http_server import serve_app
-from tests.services.argocd.faults import ApiError
+from tests.support.services.argocd.faults import ApiError
 
 
 @dataclass(slots=True)

@@ -1,9 +1,9 @@
 """Issues, with only the fields that Foretell reads."""
 
-from tests.services.github import shapes
-from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.routes.comments import BODY_LIMIT
-from tests.services.github.state import GithubState
+from tests.support.services.github import shapes
+from tests.support.services.github.request import Request, Response, Route, paginate
+from tests.support.services.github.routes.comments import BODY_LIMIT
+from tests.support.services.github.state import GithubState
 
 
 def _list(github: GithubState, request: Request) -> Response:

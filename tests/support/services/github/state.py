@@ -6,8 +6,8 @@ from itertools import count
 from typing import Any
 
 from foretell.system.clock import Clock
-from tests.services.github.keys import public_key
-from tests.services.github.models import (
+from tests.support.services.github.keys import public_key
+from tests.support.services.github.models import (
     Actor,
     ApiError,
     App,

@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Any
 
-from tests.services.terraform_cloud.state import (
+from tests.support.services.terraform_cloud.state import (
     COOL_OFF,
     QUEUED,
     Access,

@@ -1,6 +1,6 @@
 """Serve a stand-in for GitHub, HCP Terraform or Argo CD on this machine, without an account.
 
-    .venv/bin/python -m tests.services github --port 9101
+    .venv/bin/python -m tests.support.services github --port 9101
 
 It prints the settings that Foretell needs to connect to it.
 """
@@ -14,10 +14,10 @@ from typing import Any, Final
 from foretell.errors import ForetellError
 from foretell.system.clock import SystemClock
 from foretell.system.http_server import serve_app
-from tests.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
-from tests.services.github import FakeGithub
-from tests.services.terraform_cloud.server import FakeTerraformCloud
-from tests.services.terraform_cloud.state import Access, Script
+from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
+from tests.support.services.github import FakeGithub
+from tests.support.services.terraform_cloud.server import FakeTerraformCloud
+from tests.support.services.terraform_cloud.state import Access, Script
 
 REPOSITORY: Final = "acme/shop"
 # The prefix `ghs_` marks a workflow's token, which can create check runs.
@@ -84,7 +84,7 @@ SERVICES: Final[Mapping[str, tuple[Service, int]]] = {
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Serve one stand-in until Ctrl-C."""
-    parser = argparse.ArgumentParser("python -m tests.services", description=main.__doc__)
+    parser = argparse.ArgumentParser("python -m tests.support.services", description=main.__doc__)
     parser.add_argument("service", choices=SERVICES)
     parser.add_argument("--port", type=int, help="0 picks a free port")
     parser.add_argument("--sha", default="1" * 40, help="the pull request's head, or a commit")

@@ -7,10 +7,16 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from tests.services.github import shapes
-from tests.services.github.models import ApiError, Check, CommitStatus
-from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
-from tests.services.github.state import GithubState
+from tests.support.services.github import shapes
+from tests.support.services.github.models import ApiError, Check, CommitStatus
+from tests.support.services.github.request import (
+    Request,
+    Response,
+    Route,
+    make_validation_error,
+    paginate,
+)
+from tests.support.services.github.state import GithubState
 
 TEXT_LIMIT = 65_535
 NAME_LIMIT = 255

@@ -5,11 +5,11 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from foretell.system.clock import Clock
-from tests.services.terraform_cloud.archivist import OBJECTS, serve_object
-from tests.services.terraform_cloud.faults import Failure, Fault, RateLimit
-from tests.services.terraform_cloud.http import Call, Request, Response
-from tests.services.terraform_cloud.routes import Routes
-from tests.services.terraform_cloud.state import (
+from tests.support.services.terraform_cloud.archivist import OBJECTS, serve_object
+from tests.support.services.terraform_cloud.faults import Failure, Fault, RateLimit
+from tests.support.services.terraform_cloud.http import Call, Request, Response
+from tests.support.services.terraform_cloud.routes import Routes
+from tests.support.services.terraform_cloud.state import (
     Access,
     Organization,
     Run,

@@ -1,6 +1,6 @@
 """All routes of the stand-in."""
 
-from tests.services.github.routes import apps, caches, checks, comments, issues, pulls
+from tests.support.services.github.routes import apps, caches, checks, comments, issues, pulls
 
 ROUTES = tuple(
     route for module in (apps, caches, checks, comments, issues, pulls) for route in module.ROUTES

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
-from tests.services.argocd.repository import Repository
+from tests.support.services.argocd.repository import Repository
 
 _PARAMETER = re.compile(r"\{\{\s*\.([\w.]+)\s*\}\}")
 Map = Mapping[str, Any]

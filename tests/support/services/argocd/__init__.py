@@ -9,10 +9,10 @@
 `repository`. `faults` are errors that tests cause.
 """
 
-from tests.services.argocd.api_server import FakeArgoCD
-from tests.services.argocd.asgi import Request
-from tests.services.argocd.rbac import ADMIN, Policy, read_policies
-from tests.services.argocd.repository import (
+from tests.support.services.argocd.api_server import FakeArgoCD
+from tests.support.services.argocd.asgi import Request
+from tests.support.services.argocd.rbac import ADMIN, Policy, read_policies
+from tests.support.services.argocd.repository import (
     Chart,
     Content,
     Directory,
@@ -22,7 +22,7 @@ from tests.services.argocd.repository import (
     RenderInputs,
     Repository,
 )
-from tests.services.argocd.state import make_application
+from tests.support.services.argocd.state import make_application
 
 __all__ = [
     "ADMIN",

@@ -3,8 +3,8 @@
 from datetime import datetime
 from typing import Any
 
-from tests.services.github.models import App, Check, Comment, CommitStatus, Pull, Repo
-from tests.services.github.urls import REPO_LINKS, USER_LINKS
+from tests.support.services.github.models import App, Check, Comment, CommitStatus, Pull, Repo
+from tests.support.services.github.urls import REPO_LINKS, USER_LINKS
 
 API = "https://api.github.com"
 WEB = "https://github.com"

@@ -1,7 +1,7 @@
 """The list of Actions caches, with only the fields that the action reads."""
 
-from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.state import GithubState
+from tests.support.services.github.request import Request, Response, Route, paginate
+from tests.support.services.github.state import GithubState
 
 
 def _list(github: GithubState, request: Request) -> Response:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.services.terraform_cloud import documents
+from tests.support.services.terraform_cloud import documents
 
 _JSON_API = {"content-type": "application/vnd.api+json"}
 

@@ -1,9 +1,15 @@
 """Comments on pull requests, and reactions."""
 
-from tests.services.github import shapes
-from tests.services.github.models import ApiError, Comment
-from tests.services.github.request import Request, Response, Route, make_validation_error, paginate
-from tests.services.github.state import GithubState
+from tests.support.services.github import shapes
+from tests.support.services.github.models import ApiError, Comment
+from tests.support.services.github.request import (
+    Request,
+    Response,
+    Route,
+    make_validation_error,
+    paginate,
+)
+from tests.support.services.github.state import GithubState
 
 BODY_LIMIT = 65_536
 _READ = (("pull_requests", "read"), ("issues", "read"))

@@ -2,10 +2,10 @@
 
 from datetime import timedelta
 
-from tests.services.github import shapes
-from tests.services.github.models import Actor, ApiError, App
-from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.state import GithubState
+from tests.support.services.github import shapes
+from tests.support.services.github.models import Actor, ApiError, App
+from tests.support.services.github.request import Request, Response, Route, paginate
+from tests.support.services.github.state import GithubState
 
 TOKEN_LIFETIME = timedelta(hours=1)
 _LEVELS = ("", "read", "write", "admin")

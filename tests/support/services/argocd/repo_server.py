@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.services.argocd.faults import UNKNOWN, ApiError, Faults
-from tests.services.argocd.repository import RenderInputs, Repository, merge_helm_values
+from tests.support.services.argocd.faults import UNKNOWN, ApiError, Faults
+from tests.support.services.argocd.repository import RenderInputs, Repository, merge_helm_values
 
 Map = Mapping[str, Any]
 

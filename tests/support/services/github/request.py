@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from tests.services.github.models import Actor, ApiError, Repo
-from tests.services.github.shapes import API
-from tests.services.github.state import GithubState
+from tests.support.services.github.models import Actor, ApiError, Repo
+from tests.support.services.github.shapes import API
+from tests.support.services.github.state import GithubState
 
 T = TypeVar("T")
 MAX_PAGE_SIZE = 100

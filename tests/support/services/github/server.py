@@ -12,13 +12,13 @@ from urllib.parse import parse_qsl
 from foretell.system.clock import Clock
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
-from tests.services.github.authentication import authenticate, check_permission
-from tests.services.github.models import ApiError, Call
-from tests.services.github.rate_limits import Limits, RateLimitCounter
-from tests.services.github.request import Request, Response, Route
-from tests.services.github.routes import ROUTES
-from tests.services.github.shapes import API
-from tests.services.github.state import GithubState
+from tests.support.services.github.authentication import authenticate, check_permission
+from tests.support.services.github.models import ApiError, Call
+from tests.support.services.github.rate_limits import Limits, RateLimitCounter
+from tests.support.services.github.request import Request, Response, Route
+from tests.support.services.github.routes import ROUTES
+from tests.support.services.github.shapes import API
+from tests.support.services.github.state import GithubState
 
 Scope = Mapping[str, Any]
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]

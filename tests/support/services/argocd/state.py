@@ -6,23 +6,23 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from foretell.system.clock import Clock, SystemClock
-from tests.services.argocd.asgi import Request
-from tests.services.argocd.faults import (
+from tests.support.services.argocd.asgi import Request
+from tests.support.services.argocd.faults import (
     INVALID,
     ApiError,
     Faults,
     make_denied_error,
     make_not_found_error,
 )
-from tests.services.argocd.rbac import Policy, is_permitted
-from tests.services.argocd.repo_server import (
+from tests.support.services.argocd.rbac import Policy, is_permitted
+from tests.support.services.argocd.repo_server import (
     OWN_NAMESPACE,
     RepoServer,
     detect_source_type,
     list_sources,
     resolve_commits,
 )
-from tests.services.argocd.repository import Repository
+from tests.support.services.argocd.repository import Repository
 
 RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
 Document = dict[str, Any]

@@ -4,8 +4,8 @@ import json
 import re
 from typing import Any
 
-from tests.services.terraform_cloud.http import Request, Response
-from tests.services.terraform_cloud.state import Run, State
+from tests.support.services.terraform_cloud.http import Request, Response
+from tests.support.services.terraform_cloud.state import Run, State
 
 OBJECTS = "/_object/"
 _OBJECT = re.compile(rf"{OBJECTS}(upload|plan|redacted|log)/([\w-]+)")

@@ -3,10 +3,10 @@
 `FakeGithub` is an ASGI app: use it with an in-process transport, or serve it with `serve_github`.
 """
 
-from tests.services.github.keys import app_key, public_key
-from tests.services.github.models import Call, Check, Comment, CommitStatus, Pull, Repo
-from tests.services.github.rate_limits import Limits
-from tests.services.github.server import ConnectionBroken, FakeGithub, Fault, serve_github
+from tests.support.services.github.keys import app_key, public_key
+from tests.support.services.github.models import Call, Check, Comment, CommitStatus, Pull, Repo
+from tests.support.services.github.rate_limits import Limits
+from tests.support.services.github.server import ConnectionBroken, FakeGithub, Fault, serve_github
 
 __all__ = [
     "Call",

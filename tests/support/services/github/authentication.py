@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import jwt
 
-from tests.services.github.models import Actor, ApiError, App
-from tests.services.github.state import GithubState
+from tests.support.services.github.models import Actor, ApiError, App
+from tests.support.services.github.state import GithubState
 
 _MAX_JWT_SECONDS = 600
 _LEVELS = ("", "read", "write", "admin")

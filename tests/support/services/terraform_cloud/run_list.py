@@ -3,9 +3,9 @@
 from datetime import datetime
 from typing import Any
 
-from tests.services.terraform_cloud import documents
-from tests.services.terraform_cloud.http import Request, Response
-from tests.services.terraform_cloud.state import Run
+from tests.support.services.terraform_cloud import documents
+from tests.support.services.terraform_cloud.http import Request, Response
+from tests.support.services.terraform_cloud.state import Run
 
 _DEFAULT_PAGE_SIZE = 20
 _MAX_PAGE_SIZE = 100

@@ -5,11 +5,11 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from tests.services.terraform_cloud import documents
-from tests.services.terraform_cloud.archivist import as_bytes
-from tests.services.terraform_cloud.http import NOT_FOUND, Request, Response
-from tests.services.terraform_cloud.run_list import paginate_runs
-from tests.services.terraform_cloud.state import Access, Delivery, Run, State
+from tests.support.services.terraform_cloud import documents
+from tests.support.services.terraform_cloud.archivist import as_bytes
+from tests.support.services.terraform_cloud.http import NOT_FOUND, Request, Response
+from tests.support.services.terraform_cloud.run_list import paginate_runs
+from tests.support.services.terraform_cloud.state import Access, Delivery, Run, State
 
 Handler = Callable[..., Response]
 

@@ -7,9 +7,9 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 from urllib.parse import unquote
 
-from tests.services.argocd.application_set import generate_applications
-from tests.services.argocd.asgi import App, Request, make_app, serve
-from tests.services.argocd.faults import (
+from tests.support.services.argocd.application_set import generate_applications
+from tests.support.services.argocd.asgi import App, Request, make_app, serve
+from tests.support.services.argocd.faults import (
     INVALID,
     NOT_FOUND,
     UNAUTHENTICATED,
@@ -17,8 +17,8 @@ from tests.services.argocd.faults import (
     ApiError,
     make_denied_error,
 )
-from tests.services.argocd.repo_server import detect_source_type, list_sources
-from tests.services.argocd.state import Document, ServerState, get_project, get_rbac_name
+from tests.support.services.argocd.repo_server import detect_source_type, list_sources
+from tests.support.services.argocd.state import Document, ServerState, get_project, get_rbac_name
 
 Route = Callable[[ServerState, Request, str], Awaitable[Any]]
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from typing import Any
 
-from tests.services.github import shapes
-from tests.services.github.models import ApiError
-from tests.services.github.request import Request, Response, Route, paginate
-from tests.services.github.state import GithubState
+from tests.support.services.github import shapes
+from tests.support.services.github.models import ApiError
+from tests.support.services.github.request import Request, Response, Route, paginate
+from tests.support.services.github.state import GithubState
 
 _READ = (("pull_requests", "read"),)
 _CONTENTS = (("contents", "read"),)
