@@ -86,7 +86,7 @@ reference: setup ## generate the reference pages and the OpenAPI description fro
 	$(BIN)/python -m foretell.server.api > docs/reference/openapi.json
 
 real-programs: setup ## download or build the programs for test-real
-	$(BIN)/python tests/real/programs/build.py
+	$(BIN)/python tests/support/tools/build.py
 
 test-real: real-programs ## test against real programs, such as Helm and Argo CD
 	$(BIN)/pytest -q -n 3 tests/real
@@ -94,7 +94,7 @@ test-real: real-programs ## test against real programs, such as Helm and Argo CD
 test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
 	$(UV) venv --quiet --allow-existing --python $(PYTHON) .venv/moto
 	$(UV) pip install --quiet --python .venv/moto/bin/python 'moto[server]==5.2.7'
-	$(BIN)/python tests/real/programs/build.py gitea tofu
+	$(BIN)/python tests/support/tools/build.py gitea tofu
 	$(BIN)/pytest -q tests/aws/scenario.py
 
 check-providers: setup ## check the tables of Terraform findings against the real providers' schemas
@@ -108,7 +108,7 @@ fix: setup ## format the code and fix what the linter can
 	$(BIN)/ruff check --fix src tests bench tools
 
 chaos: setup ## kill servers, workers and connections, and check that nothing is lost
-	$(BIN)/python tests/real/programs/build.py helm4 opa
+	$(BIN)/python tests/support/tools/build.py helm4 opa
 	$(BIN)/python -m tests.chaos
 	$(BIN)/python -m tests.partition
 
@@ -132,7 +132,7 @@ lock: setup ## update the versions in requirements.lock
 	$(UV) pip compile --quiet --group docs --universal --generate-hashes --no-header --no-annotate --upgrade -o tools/docs/requirements.lock
 
 pin-programs: setup ## write the checksums for the versions in programs.json
-	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/real/programs/programs.json \
+	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/support/tools/programs.json \
 		tests/aws/providers.json
 
 clean: ## remove the environment and caches

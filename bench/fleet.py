@@ -22,7 +22,12 @@ from typing import Any
 from bench import Line, _fleets
 from foretell.system.programs import HELM, HELMFILE, KUSTOMIZE, Programs
 from foretell.system.settings import read_settings
-from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
+from tests.support.forges.ci_jobs import (
+    GITHUB_TOKEN,
+    make_github,
+    make_github_variables,
+    write_event,
+)
 from tests.support.services.github import serve_github
 
 GOALS = {

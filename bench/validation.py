@@ -16,7 +16,7 @@ from foretell.system.process_tree import measure_tree_memory
 from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
 from foretell.system.settings import read_settings
 from tests.real.api_server import start_kubernetes
-from tests.real.processes import Processes
+from tests.support.processes import Processes
 
 FORETELL = Path(sys.executable).with_name("foretell")
 OBJECTS, TARGETS = 20, 200

@@ -21,9 +21,9 @@ from foretell.server.store.migrate import migrate
 from foretell.system.programs import OPA
 from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
-from tests.programs import find_program
+from tests.support.tools.downloads import find_program
 
-pytest.register_assert_rewrite("tests.everyday.server")
+pytest.register_assert_rewrite("tests.support.everyday.server")
 
 # No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
 # so that it doesn't fail by chance. `make fuzz` looks for new ones.

@@ -11,12 +11,12 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.ci_jobs import Branches, Edits
-from tests.integration.server.api.github_events import Pull, send_event
 from tests.live_server import LiveServer, run_server
-from tests.real.git_server import serve_git
+from tests.support.forges.ci_jobs import Branches, Edits
+from tests.support.forges.git_server import serve_git
+from tests.support.forges.github_events import Pull, send_event
 from tests.support.services.github.models import Check
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 REPOSITORY = "acme/shop"
 FORK = "stranger/shop"

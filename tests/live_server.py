@@ -16,7 +16,7 @@ from foretell.server.setup import Backend
 from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
 from tests.support.paths import ROOT
 from tests.support.services.github import app_key, serve_github
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 @dataclass

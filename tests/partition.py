@@ -28,8 +28,8 @@ from foretell.system.settings import read_settings
 from tests.chaos import POLICY
 from tests.e2e.program import FORETELL, PLAN
 from tests.real.postgres_server import PostgresServer
-from tests.real.processes import Processes
-from tests.real.programs.build import MissingProgram, find
+from tests.support.processes import Processes
+from tests.support.tools.build import MissingProgram, find
 
 WORKERS = 4
 VARIANTS = 8

@@ -38,7 +38,7 @@ jobs:
             ~/.cache/foretell/real/argocd-*
             ~/.cache/foretell/real/clusterctl-*
             ~/.cache/foretell/real/kustomize-controller-*
-          key: programs-${{ hashFiles('tests/real/programs/build.py', 'tests/real/programs/*/go.sum') }}
+          key: programs-${{ hashFiles('tests/support/tools/build.py', 'tests/support/tools/*/go.sum') }}
       - run: .ci/run
 
   demo:

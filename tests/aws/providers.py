@@ -8,7 +8,7 @@ from pathlib import Path
 from foretell.system.conda import Channel, download, unpack_file
 from foretell.system.programs import Pin, read_pins
 from foretell.system.settings import read_settings
-from tests.real.programs.build import get_cache_folder
+from tests.support.tools.build import get_cache_folder
 
 PINS = read_pins(Path(__file__).with_name("providers.json"))
 _NAMESPACE = "registry.terraform.io/hashicorp"

@@ -13,7 +13,7 @@ import pytest
 
 from foretell.terraform.plan import resource_types as tables
 from tests.aws.providers import PINS, format_requirements, install_providers
-from tests.real.programs.build import find_or_build
+from tests.support.tools.build import find_or_build
 
 Attributes = Mapping[str, Mapping[str, Any]]
 """The schema type of each attribute and block, by resource type and then by path."""

@@ -11,7 +11,7 @@ from foretell.errors import AgentError
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.kubernetes.argocd.server.client import connect
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
-from tests.openapi_schema import OpenApiSchema, load_published_schema
+from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, make_application
 
 TOKEN = "canary-argo-4f1c"

@@ -13,7 +13,7 @@ from foretell.errors import AgentError
 from foretell.model.plan import InvocationId
 from foretell.model.result import Pending
 from foretell.terraform.cloud.run import ACTIVE_STATUSES, TERMINAL_STATUSES
-from tests.openapi_schema import OpenApiSchema, load_published_schema
+from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.terraform_cloud.archivist import OBJECTS
 from tests.support.services.terraform_cloud.http import Call
 from tests.support.services.terraform_cloud.state import Delivery

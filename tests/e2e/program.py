@@ -16,7 +16,7 @@ from typing import Any
 import httpx
 
 from foretell.server.store.embedded.binaries import DATABASE, ROLE
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 ATTEMPTS = 20
 UNAVAILABLE = 503

@@ -25,7 +25,7 @@ from tests.e2e.program import (
     put_inventory,
     request_plan,
 )
-from tests.programs import find_program
+from tests.support.tools.downloads import find_program
 
 ENCODED = base64.b64encode(CANARY.encode()).decode()
 EXPECTED_ERRORS = {

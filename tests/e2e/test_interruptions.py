@@ -21,7 +21,7 @@ from tests.e2e.program import (
     wait_for_exit,
     wait_for_first_target,
 )
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(

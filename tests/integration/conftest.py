@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 @pytest.fixture(autouse=True)

@@ -11,8 +11,8 @@ from typing import Any
 import httpx
 
 from foretell.system.api_server import make_etcd_command, prepare_api_server
-from tests.real.processes import Processes, find_free_ports
-from tests.waiting import TIMEOUT
+from tests.support.processes import Processes, find_free_ports
+from tests.support.waiting import TIMEOUT
 
 FindProgram = Callable[[str], Path]
 Object = Mapping[str, Any]

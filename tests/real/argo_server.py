@@ -18,8 +18,8 @@ import httpx
 import yaml
 
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
-from tests.real.processes import Processes, find_free_ports, is_listening
-from tests.waiting import TIMEOUT
+from tests.support.processes import Processes, find_free_ports, is_listening
+from tests.support.waiting import TIMEOUT
 
 T = TypeVar("T")
 IN_CLUSTER = "https://kubernetes.default.svc"

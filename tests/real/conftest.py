@@ -18,16 +18,16 @@ from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
 from tests.real.api_server import Kubernetes, start_kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
-from tests.real.debian_root import build_debian_root
-from tests.real.gitea_server import Gitea, start_gitea
 from tests.real.gitops import CANARY, Planner
-from tests.real.image import Image, build_image
 from tests.real.operator_cluster import Cluster, start_cluster
 from tests.real.operator_scenario import KillableClient
 from tests.real.postgres_server import PostgresServer
-from tests.real.processes import Processes
-from tests.real.programs.build import MissingProgram, find, get_cache_folder, read_version
+from tests.support.forges.gitea_server import Gitea, start_gitea
 from tests.support.paths import ROOT
+from tests.support.processes import Processes
+from tests.support.tools.build import MissingProgram, find, get_cache_folder, read_version
+from tests.support.tools.debian_root import build_debian_root
+from tests.support.tools.image import Image, build_image
 
 _PROGRAM_PROPERTY = "real program"
 _SLOW_FIXTURE_BY_FILE = {

@@ -30,10 +30,10 @@ from foretell.operator.scope import decode_secret_data, make_owner_reference
 from foretell.system.api_server import CERTIFICATE_FILE
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
 from tests.real.operator_pod import run_container
-from tests.real.processes import Processes, find_free_ports, is_listening
-from tests.real.programs.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
 from tests.support.paths import ROOT
-from tests.waiting import TIMEOUT
+from tests.support.processes import Processes, find_free_ports, is_listening
+from tests.support.tools.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
+from tests.support.waiting import TIMEOUT
 
 EXAMPLES = ROOT / "examples/operator"
 RUNNER_IMAGE = "foretell:1"

@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 
 from tests.real.operator_cluster import Cluster, Namespace, download_programs, start_cluster
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 CHANGE = """--type merge -p '{"spec":{"variables":{"size":"large"}}}'"""
 APPROVAL = """--type merge -p '{"spec":{"approved":true,"approvedBy":"USER"}}'"""

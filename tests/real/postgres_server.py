@@ -7,8 +7,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.real.processes import find_free_ports
-from tests.waiting import TIMEOUT
+from tests.support.processes import find_free_ports
+from tests.support.waiting import TIMEOUT
 
 
 def _choose_account() -> str | None:

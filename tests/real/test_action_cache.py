@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
 from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, Server, serve
-from tests.real.act import STAND_INS
-from tests.real.workflows import ACTION
+from tests.support.forges.act import STAND_INS
+from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
+from tests.support.forges.workflows import ACTION
 from tests.support.paths import ROOT
 from tests.support.services.github import FakeGithub, Fault, serve_github
 

@@ -10,8 +10,11 @@ from pathlib import Path
 import pytest
 
 from foretell.system.http_server import serve_app
-from tests.canary import assert_absent
-from tests.ci_jobs import (
+from tests.integration.kubernetes.helm.test_pull import serve
+from tests.real.test_action_cache import MAIN, publish_chart
+from tests.support.canary import assert_absent
+from tests.support.forges.act import DebianRunner, Runner
+from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
     make_github,
@@ -20,14 +23,11 @@ from tests.ci_jobs import (
     read_component,
     write_event,
 )
-from tests.integration.kubernetes.helm.test_pull import serve
-from tests.real.act import DebianRunner, Runner
-from tests.real.image import Image
-from tests.real.test_action_cache import MAIN, publish_chart
-from tests.real.workflows import read_documented_workflow
+from tests.support.forges.workflows import read_documented_workflow
 from tests.support.services.github import serve_github
 from tests.support.services.gitlab import FakeGitlab
-from tests.waiting import TIMEOUT
+from tests.support.tools.image import Image
+from tests.support.waiting import TIMEOUT
 
 INVENTORY = """\
 jobAgents: [{name: helm, type: helm, config: {chart: web}}]

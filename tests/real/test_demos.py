@@ -15,7 +15,7 @@ import pytest
 
 from tests.e2e.program import open_installation
 from tests.support.paths import ROOT
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 @pytest.fixture

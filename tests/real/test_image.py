@@ -10,11 +10,11 @@ import grimp
 import pytest
 
 from foretell.operator.client.config import load_context
-from tests.real.image import Image
 from tests.real.operator_cluster import EXAMPLES, RUNNER_IMAGE, Cluster
 from tests.real.operator_scenario import Scenario
-from tests.real.programs.build import PROGRAMS
-from tests.waiting import TIMEOUT
+from tests.support.tools.build import PROGRAMS
+from tests.support.tools.image import Image
+from tests.support.waiting import TIMEOUT
 
 _ENTER_POD = """
 mkdir proc dev

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.programs import build
+from tests.support.tools import build
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 import yaml
 
-from tests.real.programs.build import PROGRAMS, PROGRAMS_FOLDER, FromGo, read_version
+from tests.support.tools.build import PROGRAMS, PROGRAMS_FOLDER, FromGo, read_version
 
 RealProgram = Callable[[str], Path]
 PINNED = ["helm3", "helm4", "kubectl", "kustomize", "kube-apiserver", "argocd"]

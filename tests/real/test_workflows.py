@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.ci_jobs import read_component
-from tests.real.act import Runner
-from tests.real.workflows import (
+from tests.support.forges.act import Runner
+from tests.support.forges.ci_jobs import read_component
+from tests.support.forges.workflows import (
     ACTION_NAME,
     PROJECT,
     list_documented_workflows,

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.openapi_schema import SCHEMAS_VARIABLE, OpenApiSchema, load_published_schema
+from tests.support.openapi_schema import SCHEMAS_VARIABLE, OpenApiSchema, load_published_schema
 
 RUN: dict[str, Any] = {
     "type": "object",

@@ -12,7 +12,7 @@ from foretell.engine.store.rows import FinalStatus
 from foretell.model.plan import PlanId, PlanReason
 from foretell.model.result import Status
 from tests.contract.store.harness import NOW, UNCHANGED, StoreHarness, StoreTests
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 @asynccontextmanager

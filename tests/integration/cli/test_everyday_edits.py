@@ -3,9 +3,9 @@
 import pytest
 
 from foretell.system.programs import HELM, KUSTOMIZE
-from tests.everyday.plans import make_shop
-from tests.everyday.table import SHORT_PART, check_cell
-from tests.programs import find_program
+from tests.support.everyday.plans import make_shop
+from tests.support.everyday.table import SHORT_PART, check_cell
+from tests.support.tools.downloads import find_program
 
 
 @pytest.fixture

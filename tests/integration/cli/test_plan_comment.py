@@ -21,7 +21,7 @@ from foretell.model.commit import ChangedFile, Coverage
 from foretell.system.http_server import serve_app
 from foretell.system.settings import read_settings
 from foretell.testing.agents import agent_tools
-from tests.ci_jobs import (
+from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
     make_github,

@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.cli.service import run_service
 from foretell.errors import Unavailable
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 class FakeTasks:

@@ -18,7 +18,7 @@ from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter
 from tests.integration.engine.harness import MINUTE, EngineHarness, make_policy
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 CANARY = "canary-5f0c9d"
 SECRETS = SecretResolver({"TOKEN": CANARY}, None)

@@ -18,7 +18,7 @@ from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
 from tests.fakes import FakeAgents, RecordingReporter
 from tests.integration.engine.harness import EngineHarness, make_resources
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:

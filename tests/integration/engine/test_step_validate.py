@@ -17,7 +17,7 @@ from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.testing.scripted import ScriptedAgent, make_result
 from tests.fakes import FakeAgents, ScriptedValidator
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
-from tests.programs import make_opa
+from tests.support.tools.downloads import make_opa
 
 DENIED = Verdict(
     "gate", "no", VerdictStatus.DENIED, denials=(Denial("not on Fridays", {"day": "Fri"}),)

@@ -28,7 +28,7 @@ from tests.integration.engine.crashing_worker import SignalingReporter, run_work
 from tests.integration.engine.faulty_store import FaultyStore
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.paths import ROOT
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 INTERRUPT_EVERY = 100
 

@@ -38,7 +38,7 @@ from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from foretell.text.diff.unified import diff_texts
 from tests.contract.store.harness import StoreHarness
-from tests.github_clients import SHA, make_app_auth, make_fake_github, make_http
+from tests.support.forges.github_clients import SHA, make_app_auth, make_fake_github, make_http
 from tests.support.services.github import FakeGithub
 
 KEY = b"k" * 32

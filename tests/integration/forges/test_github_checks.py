@@ -12,7 +12,6 @@ from foretell.forges.github.reporter import ReporterOptions
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.model.result import Status
 from foretell.model.verdict import Denial
-from tests.github_clients import SHA
 from tests.integration.forges.harness import (
     DENIED,
     OTHER_SHA,
@@ -20,6 +19,7 @@ from tests.integration.forges.harness import (
     make_target,
     supersede,
 )
+from tests.support.forges.github_clients import SHA
 from tests.support.paths import ROOT
 from tests.support.services.github import Fault
 

@@ -13,8 +13,8 @@ from foretell.forges.github.reporter import ReporterOptions
 from foretell.model.plan import PlanReason, PlanRequest
 from foretell.model.result import Status
 from tests.contract.store.harness import StoreHarness
-from tests.github_clients import SHA
 from tests.integration.forges.harness import OTHER_SHA, ReporterHarness, make_target, supersede
+from tests.support.forges.github_clients import SHA
 from tests.support.services.github import Fault, Limits
 from tests.support.services.github.rate_limits import RateLimitCounter
 

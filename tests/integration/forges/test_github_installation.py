@@ -33,10 +33,10 @@ from foretell.server.setup import Backend, open_backend, serve_api
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
-from tests.github_clients import SHA, make_fake_github
-from tests.integration.server.api.github_events import SECRET, send_event
+from tests.support.forges.github_clients import SHA, make_fake_github
+from tests.support.forges.github_events import SECRET, send_event
 from tests.support.services.github import FakeGithub, app_key, serve_github, shapes
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 CHECKS = {"foretell / production / eu", "foretell / production / us"}
 

@@ -18,7 +18,7 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.system.reads import Reads
-from tests.ci_jobs import Branches
+from tests.support.forges.ci_jobs import Branches
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.server.store.postgres import open_store
 from tests.integration.policy.harness import PolicyHarness
-from tests.programs import make_opa
+from tests.support.tools.downloads import make_opa
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from foretell.model.summary import Conclusion, choose_conclusion, choose_exit_co
 from foretell.model.verdict import Rule, Verdict
 from foretell.policy.validator import Validator
 from tests.integration.policy.harness import PolicyHarness, make_policy
-from tests.programs import make_opa
+from tests.support.tools.downloads import make_opa
 
 CONFIG = {"kinds": {"case": {"manifest": False}}}
 DENYING_RULE = PolicyRule("denies", 'package main\ndeny contains "no"')

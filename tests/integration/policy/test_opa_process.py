@@ -8,8 +8,8 @@ import pytest
 from foretell.policy.opa import Opa
 from foretell.system.programs import Programs
 from foretell.system.settings import Settings
-from tests.opa_contract import ALWAYS_DENY, make_rule
-from tests.programs import make_opa
+from tests.support.opa_contract import ALWAYS_DENY, make_rule
+from tests.support.tools.downloads import make_opa
 
 
 def write_program(path: Path, script: str) -> Path:

@@ -20,10 +20,10 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.testing.scripted import ScriptedAgent
-from tests.canary import assert_absent
 from tests.fakes import FakeAgents
 from tests.integration.engine.harness import EngineHarness, open_harness
-from tests.programs import make_opa
+from tests.support.canary import assert_absent
+from tests.support.tools.downloads import make_opa
 from tests.unit.kubernetes.diff.manifests import config_map, deployment, secret, stream
 from tests.unit.terraform.plan.plan_samples import change, document
 

@@ -12,7 +12,7 @@ from tests.integration.policy.harness import (
     PolicyHarness,
     make_policy,
 )
-from tests.programs import make_opa
+from tests.support.tools.downloads import make_opa
 
 VALID_RULE = 'package main\ndeny contains "no" if input.manifest.has_changes'
 PATH = f"/v1/workspaces/{WORKSPACE.slug}"

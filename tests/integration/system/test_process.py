@@ -11,7 +11,7 @@ import pytest
 from foretell.system import process, process_tree
 from foretell.system.process import Killed, Limits, run
 from foretell.system.scratch import OWNER_ENV_VAR
-from tests.waiting import TIMEOUT, skip_time
+from tests.support.waiting import TIMEOUT, skip_time
 
 MIB = 1024**2
 LIMITS = Limits(

@@ -26,7 +26,7 @@ from foretell.system.sandbox import (
 )
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.text.yaml import LoadedDocument, load_documents
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 MIB = 1024**2
 LIMITS = Limits(

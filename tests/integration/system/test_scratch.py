@@ -14,7 +14,7 @@ from foretell.engine.local import open_runner
 from foretell.system import scratch
 from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.system.settings import Settings
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 PROGRAM = """
 import asyncio, sys

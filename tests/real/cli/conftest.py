@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.everyday.plans import Shop, make_shop
+from tests.support.everyday.plans import Shop, make_shop
 
 
 @pytest.fixture

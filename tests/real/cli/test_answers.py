@@ -10,11 +10,11 @@ import yaml
 
 from foretell.cli.app import run
 from foretell.discovery.answers import format_answer
-from tests.canary import assert_absent
-from tests.ci_jobs import Branches, Edits
-from tests.everyday.plans import Run, Shop
-from tests.everyday.routes import URL
-from tests.everyday.server import plan_in_both
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
+from tests.support.everyday.server import plan_in_both
+from tests.support.forges.ci_jobs import Branches, Edits
 
 OLD_URL = "https://github.example.com/former/name.git"
 RED = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {color: red}\n"

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.canary import assert_absent
-from tests.ci_jobs import Edits
-from tests.everyday.plans import Run, Shop
-from tests.everyday.server import plan_in_both
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.server import plan_in_both
+from tests.support.forges.ci_jobs import Edits
 
 TEMPLATE = "chart/templates/web.yaml"
 WORKFLOW = ".github/workflows/deploy.yml"

@@ -3,10 +3,10 @@
 import json
 from typing import Any
 
-from tests.canary import assert_absent
-from tests.everyday.plans import Shop
-from tests.everyday.routes import App, write_helm
-from tests.everyday.server import plan_in_both
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import App, write_helm
+from tests.support.everyday.server import plan_in_both
 
 POLICIES = {
     "main.rego": """package main

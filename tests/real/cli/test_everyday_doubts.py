@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.canary import assert_absent
-from tests.everyday.plans import Run, Shop
-from tests.everyday.routes import (
+from tests.real.gitops import manifest
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import (
     ROUTES,
     TEMPLATE,
     URL,
@@ -20,8 +21,7 @@ from tests.everyday.routes import (
     write_helm,
     write_helmfile,
 )
-from tests.everyday.table import CANARY
-from tests.real.gitops import manifest
+from tests.support.everyday.table import CANARY
 
 APPS = {"web": App({"tag": "1.0.0"}), "api": App()}
 BUMPED = {**APPS, "web": App({"tag": "1.0.1"})}

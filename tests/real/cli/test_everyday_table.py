@@ -4,9 +4,9 @@ from itertools import product
 
 import pytest
 
-from tests.everyday.plans import Shop
-from tests.everyday.routes import ROUTES
-from tests.everyday.table import EDITS, SHORT_PART, check_cell
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import ROUTES
+from tests.support.everyday.table import EDITS, SHORT_PART, check_cell
 
 CELLS = [cell for cell in product(EDITS, ROUTES) if cell not in SHORT_PART]
 

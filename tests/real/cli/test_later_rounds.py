@@ -12,11 +12,7 @@ from foretell.errors import MachineFailure, Unavailable
 from foretell.gate.server import PullRequestSteps
 from foretell.kubernetes.agent import KubernetesAgent
 from foretell.model.context import DispatchContext
-from tests.canary import assert_absent
-from tests.ci_jobs import Edits
 from tests.database_dump import dump_database
-from tests.everyday.plans import Shop
-from tests.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_shop
 from tests.real.cli.test_assumptions import (
     APP,
     BUMP,
@@ -26,9 +22,13 @@ from tests.real.cli.test_assumptions import (
     application_set,
 )
 from tests.real.cli.test_everyday_cases import claim
-from tests.real.git_server import serve_git
 from tests.real.gitops import CANARY, DEPLOYMENT, URL, manifest
-from tests.waiting import TIMEOUT
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_shop
+from tests.support.forges.ci_jobs import Edits
+from tests.support.forges.git_server import serve_git
+from tests.support.waiting import TIMEOUT
 
 BEHIND_A_GENERATOR = APP | application_set("apps/web/prod")
 ASSUMED_OWNERS = pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.real import like_macos
 from tests.real.gitops import CHART, OVERLAY, SCALED, commit_files, write_files
+from tests.support.tools import like_macos
 
 Run = Callable[..., str]
 

@@ -13,9 +13,9 @@ from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.kubernetes.kustomize.kustomization import ROOT_FILE
 from foretell.system import process, sandbox
 from foretell.system.api_server import CannotStart
-from tests.ci_jobs import Edits
-from tests.everyday.plans import Run, Shop
 from tests.real.cli.test_answers import BLUE, CHART, MANIFEST, OVERLAY, RED, TEMPLATE, write_object
+from tests.support.everyday.plans import Run, Shop
+from tests.support.forges.ci_jobs import Edits
 
 SETTINGS = "apps/web/prod/kustomization.yaml"
 FIELDS = {f"field{n}": {"type": "string", "description": f"{n:0400}"} for n in range(1000)}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.everyday.plans import Shop
-from tests.everyday.routes import URL
 from tests.real.gitops import DEPLOYMENT, manifest
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
 
 OTHER_URL = "https://github.com/acme/warehouse.git"
 SCALED = DEPLOYMENT.replace("replicas: 1", "replicas: 2")

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from tests.canary import assert_absent
-from tests.ci_jobs import (
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Shop
+from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
     Edits,
@@ -19,7 +20,6 @@ from tests.ci_jobs import (
     make_github_variables,
     write_event,
 )
-from tests.everyday.plans import Shop
 from tests.support.services.github import FakeGithub, serve_github
 from tests.support.services.github.models import Comment, Pull
 

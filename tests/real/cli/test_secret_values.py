@@ -10,10 +10,10 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.cli.options import Output
-from tests.canary import assert_absent
-from tests.everyday.plans import Shop
-from tests.everyday.routes import ROUTES, App
-from tests.everyday.server import plan_in_both
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import ROUTES, App
+from tests.support.everyday.server import plan_in_both
 
 EXPRESSIONS = {
     "printf": 'printf "v1|%s|eu" VALUE',

@@ -17,7 +17,7 @@ from foretell.text.nested import get_field, get_map, get_maps
 from tests.real.conformance.objects import LiveObjects, is_terminating
 from tests.real.conformance.scenario import ROOT, Json, Scenario
 from tests.real.conformance.servers import Servers
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 _MAX_STEPS = 30
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from foretell.model.result import format_object_title
 from tests.real.api_server import Kubernetes
 from tests.real.conformance.scenario import KINDS, LABEL, Json
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 _LABELED = ("Application", "ApplicationSet", "CustomResourceDefinition", "Namespace", "Secret")
 """The kinds that are cluster-scoped, or in Argo CD's namespace."""

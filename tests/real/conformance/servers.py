@@ -13,7 +13,7 @@ import yaml
 from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
 from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.conformance.scenario import KINDS
-from tests.real.git_server import serve_git
+from tests.support.forges.git_server import serve_git
 
 
 @dataclass(frozen=True, slots=True)

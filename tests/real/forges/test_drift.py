@@ -10,9 +10,9 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from tests.canary import assert_absent
-from tests.real.gitea_server import VISITOR, Gitea, GiteaJob, GiteaRepository
-from tests.real.workflows import read_documented_workflow
+from tests.support.canary import assert_absent
+from tests.support.forges.gitea_server import VISITOR, Gitea, GiteaJob, GiteaRepository
+from tests.support.forges.workflows import read_documented_workflow
 
 CANARY = "canary-of-the-database"
 PLAN_KEY = "canary-plan-key-" + "k" * 16

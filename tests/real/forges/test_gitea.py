@@ -12,8 +12,8 @@ from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.github.ci import read_workflow_job
 from foretell.forges.registry import open_pull_request
 from foretell.system.settings import make_settings
-from tests.canary import assert_absent
-from tests.real.gitea_server import OWNER, VISITOR, Gitea, GiteaRepository
+from tests.support.canary import assert_absent
+from tests.support.forges.gitea_server import OWNER, VISITOR, Gitea, GiteaRepository
 
 CHECK = "foretell / plan"
 CANARY = "canary-of-the-pull-request"

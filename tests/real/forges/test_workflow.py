@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.canary import assert_absent
-from tests.real.gitea_server import REVIEWER, Gitea
-from tests.real.workflows import read_documented_variables, read_documented_workflow
+from tests.support.canary import assert_absent
+from tests.support.forges.gitea_server import REVIEWER, Gitea
+from tests.support.forges.workflows import read_documented_variables, read_documented_workflow
 
 SECRETS = {
     "PLAN_KEY": "canary-plan-key-" + "k" * 16,

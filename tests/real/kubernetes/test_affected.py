@@ -16,7 +16,6 @@ from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done
-from tests.canary import assert_absent
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -38,6 +37,7 @@ from tests.real.kubernetes.test_flux_and_argo_files import (
     application,
     application_set,
 )
+from tests.support.canary import assert_absent
 
 README = {"README.md": "changed"}
 UNREACHABLE = "http://127.0.0.1:1"

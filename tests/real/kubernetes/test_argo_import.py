@@ -26,7 +26,7 @@ from tests.real.argo_repository import (
     make_repository,
 )
 from tests.real.argo_server import ArgoCd
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 REFRESH = {"argocd.argoproj.io/refresh": "hard"}
 """Makes Argo CD look up the branch again, whose commit it has cached."""

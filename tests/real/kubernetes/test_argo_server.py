@@ -14,8 +14,8 @@ from tests.real.argo_repository import (
     make_repository,
 )
 from tests.real.argo_server import ArgoCd
-from tests.real.processes import Processes
-from tests.real.programs.build import PROGRAMS
+from tests.support.processes import Processes
+from tests.support.tools.build import PROGRAMS
 
 RealProgram = Callable[[str], Path]
 

@@ -27,7 +27,6 @@ from foretell.testing.agents import (
 )
 from foretell.testing.clock import ManualClock
 from foretell.text.yaml import dump
-from tests.canary import assert_absent
 from tests.real.argo_repository import (
     FILES,
     SLOW_TEMPLATE,
@@ -39,6 +38,7 @@ from tests.real.argo_repository import (
     project,
 )
 from tests.real.argo_server import ArgoCd
+from tests.support.canary import assert_absent
 
 PLAN_LABEL = "ctrlplane.dev/plan"
 

@@ -5,8 +5,6 @@ from typing import Any
 
 import pytest
 
-from tests.canary import assert_absent
-from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -20,6 +18,8 @@ from tests.real.gitops import (
     manifest,
 )
 from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
+from tests.support.canary import assert_absent
+from tests.support.forges.git_server import serve_git
 
 __all__ = ["archive", "remote"]
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from tests.canary import assert_absent
 from tests.real.gitops import (
     CANARY,
     CHART,
@@ -22,6 +21,7 @@ from tests.real.kubernetes.test_flux_and_argo_files import (
     SECRET,
     application,
 )
+from tests.support.canary import assert_absent
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 REMOTE = "https://git.example.test/base"

@@ -22,7 +22,6 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
-from tests.real.git_server import serve_git
 from tests.real.gitops import (
     CHART,
     DEPLOYMENT,
@@ -47,6 +46,7 @@ from tests.real.kubernetes.test_helm_remotes import (
     remote,
     tools,
 )
+from tests.support.forges.git_server import serve_git
 
 __all__ = ["archive", "remote", "tools"]
 KUSTOMIZATION = "overlays/production/kustomization.yaml"

@@ -26,7 +26,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 
 CANARY = "canary-77aa-secret"
 PASSWORD = "newest-4f7a"

@@ -19,7 +19,7 @@ from foretell.model.result import Action, Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.real.api_server import Kubernetes
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 KEEP = {"helm.sh/resource-policy": "keep"}
 CRD, CONFIG_MAP = "CustomResourceDefinition", "ConfigMap"

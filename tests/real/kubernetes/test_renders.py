@@ -9,8 +9,8 @@ import pytest
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.result import Action
 from foretell.model.summary import count_changes
-from tests.canary import assert_absent
-from tests.waiting import TIMEOUT
+from tests.support.canary import assert_absent
+from tests.support.waiting import TIMEOUT
 
 EXTRA = """\
 apiVersion: v1

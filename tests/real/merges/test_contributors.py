@@ -10,7 +10,13 @@ from foretell.forges.gitea.ci import open_repository
 from foretell.merges.contributors import find_contributors
 from foretell.merges.protection import list_commits_before_merge
 from foretell.system.settings import Settings
-from tests.real.gitea_server import OWNER, REVIEWER, Gitea, GiteaRepository, wait_for_next_second
+from tests.support.forges.gitea_server import (
+    OWNER,
+    REVIEWER,
+    Gitea,
+    GiteaRepository,
+    wait_for_next_second,
+)
 
 LINES = "a\nb\nc\nd\n"
 

@@ -19,16 +19,16 @@ from anyio.from_thread import start_blocking_portal
 
 from foretell.cli.app import run
 from foretell.system.http_server import serve_app
-from tests.ci_jobs import (
+from tests.e2e.program import FORETELL
+from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
+from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
     make_github_variables,
     make_gitlab_variables,
     write_event,
 )
-from tests.e2e.program import FORETELL
-from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
-from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import FakeGitlab
 from tests.terragrunt_repository import create_units, list_units

@@ -11,7 +11,14 @@ from foretell.errors import Forbidden
 from foretell.forges.gitea.ci import open_repository
 from foretell.system.settings import Settings
 from tests.e2e.program import FORETELL
-from tests.real.gitea_server import OWNER, REVIEWER, VISITOR, Gitea, GiteaJob, GiteaRepository
+from tests.support.forges.gitea_server import (
+    OWNER,
+    REVIEWER,
+    VISITOR,
+    Gitea,
+    GiteaJob,
+    GiteaRepository,
+)
 
 WORKFLOW = """\
 on: {pull_request: {}, push: {branches: [main]}, issue_comment: {types: [created]}}

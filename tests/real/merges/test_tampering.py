@@ -20,7 +20,7 @@ from foretell.merges.schedule import ShownPlan
 from foretell.model.pull_request import MergedPullRequest
 from foretell.system.settings import Settings
 from foretell.terraform.plan.fingerprint import PlanDigests
-from tests.real.gitea_server import (
+from tests.support.forges.gitea_server import (
     OWNER,
     REVIEWER,
     VISITOR,

@@ -17,7 +17,7 @@ from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
 from tests.admission_cases import plan
 from tests.real.operator_cluster import SYSTEM
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 KIND = "ValidatingWebhookConfiguration"
 WEBHOOKS = f"/apis/admissionregistration.k8s.io/v1/{KIND.lower()}s"

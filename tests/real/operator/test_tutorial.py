@@ -17,7 +17,7 @@ from tests.real.operator_cluster import (
     wait_for,
 )
 from tests.support.paths import ROOT
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 TUTORIAL = ROOT / "docs/guides/kubernetes-approvals.md"
 STEP = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")

@@ -13,7 +13,7 @@ from foretell.cli.inventory.command import merge_files
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory, parse_inventory
 from foretell.model.verdict import Rule, VerdictStatus, list_rules
-from tests.programs import make_opa
+from tests.support.tools.downloads import make_opa
 
 FindTool = Callable[[str], Path]
 INVENTORY = "policies: [{name: old, rules: [{planValidationOpa: {name: all, conftest: policy}}]}]"

@@ -20,11 +20,11 @@ from foretell.engine.store.rows import Job, Step
 from foretell.server.store.queue import enqueue
 from foretell.system.settings import read_settings
 from tests.real.api_server import Kubernetes
-from tests.real.image import Image
-from tests.real.processes import Processes, find_free_ports
-from tests.real.programs.build import find_go
 from tests.support.paths import ROOT
-from tests.waiting import TIMEOUT
+from tests.support.processes import Processes, find_free_ports
+from tests.support.tools.build import find_go
+from tests.support.tools.image import Image
+from tests.support.waiting import TIMEOUT
 
 CHART = ROOT / "charts" / "foretell"
 IMAGE = {"repository": "registry.example/foretell"}

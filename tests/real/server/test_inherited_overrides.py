@@ -13,7 +13,7 @@ from tests.hosted_repository import (
     host_repository,
     make_config_map,
 )
-from tests.integration.server.api.github_events import Pull
+from tests.support.forges.github_events import Pull
 
 FILES = {
     "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",

@@ -20,7 +20,7 @@ from foretell.system.scratch import get_scratch_folder
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
 from tests.live_server import read_code_block
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 RULES = read_code_block("guides/monitoring.md", "groups:")
 

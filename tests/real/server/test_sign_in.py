@@ -8,8 +8,8 @@ from typing import Any
 from playwright.async_api import Page, async_playwright, expect
 
 from tests.e2e.program import make_inventory, open_installation, put_inventory, request_plan
-from tests.real.gitea_server import OWNER, PASSWORD, VISITOR, Gitea
-from tests.real.processes import find_free_ports
+from tests.support.forges.gitea_server import OWNER, PASSWORD, VISITOR, Gitea
+from tests.support.processes import find_free_ports
 
 TIMEOUT_MS = 60_000
 RULE = {"name": "freeze", "rego": 'package foretell\ndeny contains "frozen"'}

@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.canary import assert_absent
-from tests.ci_jobs import SUBMODULE, Edits
 from tests.database_dump import dump_database
 from tests.hosted_repository import (
     NO_DELETES,
@@ -17,6 +15,8 @@ from tests.hosted_repository import (
     make_config_map,
 )
 from tests.real.gitops import CANARY, manifest
+from tests.support.canary import assert_absent
+from tests.support.forges.ci_jobs import SUBMODULE, Edits
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}

@@ -13,9 +13,14 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables, write_event
 from tests.e2e.program import FORETELL
 from tests.runner_pod import assert_no_secret
+from tests.support.forges.ci_jobs import (
+    GITHUB_TOKEN,
+    make_github,
+    make_github_variables,
+    write_event,
+)
 from tests.support.paths import ROOT
 from tests.support.services.github import serve_github
 from tests.unit.terraform.plan.plan_samples import KEY, SECRET

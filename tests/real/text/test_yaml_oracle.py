@@ -11,7 +11,7 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.text.yaml import dump, load_documents
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 SEED = 20_04
 SAMPLE_COUNT = 3_000

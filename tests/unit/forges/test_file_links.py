@@ -7,7 +7,7 @@ import pytest
 
 from foretell.forges.github.ci import read_workflow_job
 from foretell.forges.gitlab.ci import _read_job
-from tests.ci_jobs import make_github_variables
+from tests.support.forges.ci_jobs import make_github_variables
 
 HEAD = "a" * 40
 

@@ -14,7 +14,13 @@ from foretell.forges.github.auth import (
     TokenAuth,
 )
 from foretell.testing.clock import ManualClock
-from tests.github_clients import REPO, make_app_auth, make_fake_github, make_http, open_client
+from tests.support.forges.github_clients import (
+    REPO,
+    make_app_auth,
+    make_fake_github,
+    make_http,
+    open_client,
+)
 from tests.support.services.github import FakeGithub, Fault, app_key, public_key
 
 

@@ -18,7 +18,7 @@ from foretell.forges.github.auth import GithubRepository, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
-from tests.github_clients import REPO, SHA, make_fake_github, make_http, open_client
+from tests.support.forges.github_clients import REPO, SHA, make_fake_github, make_http, open_client
 from tests.support.services.github import Fault, Limits
 from tests.support.services.github.rate_limits import RateLimitCounter
 

@@ -7,8 +7,8 @@ import pytest
 from foretell.errors import ForetellError
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
-from tests.github_clients import REPO, SHA, make_fake_github, open_client
-from tests.openapi_schema import load_published_schema
+from tests.support.forges.github_clients import REPO, SHA, make_fake_github, open_client
+from tests.support.openapi_schema import load_published_schema
 from tests.support.services.github import Call, FakeGithub
 
 SCHEMA_FILE = "github-openapi-subset.json"

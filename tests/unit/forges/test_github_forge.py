@@ -4,7 +4,7 @@ import pytest
 
 from foretell.engine.store.pull_requests import Reaction
 from foretell.forges.github.forge import GithubForge
-from tests.github_clients import REPO, SHA, make_fake_github, open_client
+from tests.support.forges.github_clients import REPO, SHA, make_fake_github, open_client
 from tests.support.services.github import FakeGithub
 
 SHOP = (REPO.owner, REPO.name)

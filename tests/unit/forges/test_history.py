@@ -19,7 +19,7 @@ from foretell.model.pull_request import Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
-from tests.github_clients import API, REPO, SHA, make_fake_github, open_client
+from tests.support.forges.github_clients import API, REPO, SHA, make_fake_github, open_client
 from tests.support.services import gitlab
 
 

@@ -12,7 +12,7 @@ from foretell.forges.registry import open_pull_request
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_settings
 from foretell.testing.agents import FakeRateLimiter
-from tests.github_clients import make_fake_github
+from tests.support.forges.github_clients import make_fake_github
 from tests.support.services.github import app_key, serve_github
 
 

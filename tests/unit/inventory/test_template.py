@@ -15,7 +15,7 @@ from foretell.inventory import template as templating
 from foretell.inventory.template import LIMITS, Templates
 from foretell.testing.agents import make_side
 from tests.support.paths import ROOT
-from tests.waiting import skip_time
+from tests.support.waiting import skip_time
 
 PAGE = ROOT / "docs/reference/templates.md"
 VARIABLES = {

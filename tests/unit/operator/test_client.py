@@ -18,7 +18,7 @@ from foretell.operator.manager import Manager
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 SERVER = "https://kubernetes.test"
 CONFIG = f"""

@@ -8,7 +8,7 @@ import pytest
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.secrets.tracing import may_be_credential
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 
 CANARY = "plum7-harbor"
 

@@ -9,7 +9,7 @@ import pytest
 from fastapi import FastAPI, Request
 
 from foretell.system import http_server as server
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 HEADER = b"GET / HTTP/1.1\r\nHost: x\r\n"
 BODY = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"

@@ -21,7 +21,7 @@ from foretell.testing.agents import (
     make_side,
 )
 from foretell.testing.test_runner import TestRunner
-from tests.apply_diff import apply_diff
+from tests.support.apply_diff import apply_diff
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from foretell.errors import InvalidRequest
 from foretell.text.diff.blocks import compare_lines
 from foretell.text.diff.matching import DiffLimits, find_equal_runs
 from foretell.text.diff.unified import diff_texts, split_lines
-from tests.apply_diff import apply_diff
+from tests.support.apply_diff import apply_diff
 
 # Few distinct lines, so that sides share many; and every character that str.splitlines() breaks at.
 LINES = st.sampled_from(

@@ -20,8 +20,8 @@ from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, Deplo
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.yaml import dump
 from tests.argo_steps import run_step
-from tests.canary import assert_absent
 from tests.real.gitops import CANARY, URL, write_files
+from tests.support.canary import assert_absent
 
 CLUSTERS = (
     ArgoCluster("EU_1", "https://eu", "shop", {"stage": "prod"}, {"team": "red"}),

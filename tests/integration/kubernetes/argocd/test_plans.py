@@ -12,7 +12,6 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.result import Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
-from tests.canary import assert_absent
 from tests.integration.kubernetes.argocd.harness import (
     TOKEN,
     URL,
@@ -26,6 +25,7 @@ from tests.integration.kubernetes.argocd.harness import (
     open_argocd,
     render_config_map,
 )
+from tests.support.canary import assert_absent
 from tests.support.services.argocd import (
     ADMIN,
     Directory,

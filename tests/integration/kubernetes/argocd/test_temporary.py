@@ -28,7 +28,7 @@ from tests.integration.kubernetes.argocd.harness import (
     render_config_map,
 )
 from tests.support.services.argocd import Directory, Plugin, RenderInputs, make_application
-from tests.waiting import TIMEOUT, skip_time
+from tests.support.waiting import TIMEOUT, skip_time
 
 
 @pytest.fixture

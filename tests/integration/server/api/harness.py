@@ -44,7 +44,7 @@ from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.text.diff.unified import diff_texts
 from tests.fakes import ScriptedValidator
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 UNCHANGED_LINE = "port: 80\n"
 """A line that is the same on both sides of the agent's diff."""

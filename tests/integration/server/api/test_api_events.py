@@ -26,7 +26,7 @@ from tests.integration.server.api.harness import (
     ApiHarness,
     serve_locally,
 )
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 WEB = DeploymentRef("shop", "web")
 

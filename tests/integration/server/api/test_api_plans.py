@@ -33,7 +33,7 @@ from tests.integration.server.api.harness import (
     make_items,
     run_worker,
 )
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 RFC_BODY = """{
     "tag": "pr-456-3f9c1d2",

@@ -26,10 +26,10 @@ from foretell.server.setup import Backend, open_backend, serve_api
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.system.settings.agents import make_settings_model
-from tests.integration.server.api.github_events import SECRET, Pull, make_sha, send_event
+from tests.support.forges.github_events import SECRET, Pull, make_sha, send_event
 from tests.support.services.github import Comment, FakeGithub, app_key, serve_github
 from tests.support.services.github.request import Response
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 REPOSITORY = "acme/shop"
 

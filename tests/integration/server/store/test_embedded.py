@@ -17,7 +17,7 @@ import pytest
 
 from foretell.errors import Unavailable
 from foretell.server.store.embedded import EmbeddedPostgres, binaries
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 JOIN_AND_WAIT = """
 import asyncio, sys

@@ -22,7 +22,7 @@ from foretell.server.store.migrate import migrate_async
 from foretell.server.store.postgres import PostgresStore, open_store
 from tests.contract.store.harness import DONE, NOW, UNCHANGED, StoreHarness
 from tests.contract.store.watch import watch_without_polling
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 texts = st.text(st.characters(codec=None), max_size=8)
 bodies = st.dictionaries(

@@ -13,7 +13,7 @@ from foretell.server.worker.queue import Queue, QueueOptions
 from tests.e2e.program import PLAN, make_inventory
 from tests.integration.server.store.test_upgrade import execute
 from tests.live_server import run_server
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 
 @pytest.mark.parametrize("group_size", [1, 100])

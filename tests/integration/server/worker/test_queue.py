@@ -31,7 +31,7 @@ from foretell.server.store.queue import enqueue
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 FAST_OPTIONS = QueueOptions(
     retry_after=timedelta(milliseconds=50),

@@ -38,7 +38,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
-from tests.waiting import TIMEOUT, skip_time
+from tests.support.waiting import TIMEOUT, skip_time
 
 SECRET = "S3cr3t-Value-42"
 KEY = "k" * 32

@@ -9,7 +9,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.argocd.server.agent import BackgroundPlans
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 INVOCATION = InvocationId("i-1")
 NO_WAIT = timedelta(0)

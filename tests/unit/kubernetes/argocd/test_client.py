@@ -14,7 +14,7 @@ from foretell.kubernetes.argocd.server.client import ArgoCD, connect
 from foretell.kubernetes.argocd.server.connection import ConcurrencyLimit, Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from tests.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT
 
 TOKEN = "canary-token-71c4"
 LOGIN_URL = "https://argo.example.test/login"

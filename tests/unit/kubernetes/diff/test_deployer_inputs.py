@@ -7,7 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 
 LINES = st.sampled_from(["mode: wide-open", "mode: very-strict", "--auth=off"])
 VALUES = st.recursive(

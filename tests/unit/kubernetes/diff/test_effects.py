@@ -16,7 +16,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.impact import is_destructive
 from foretell.model.result import Impact
 from foretell.model.summary import count_changes, describe_counts
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 
 Json = dict[str, Any]
 Side = Sequence[tuple[ReleaseObjects, Sequence[Json]]]

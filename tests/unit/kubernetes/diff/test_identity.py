@@ -19,7 +19,7 @@ from foretell.model.result import Action
 from foretell.model.summary import count_changes
 from foretell.policy.input import parse_manifests
 from foretell.report.markdown.comment import format_comparison_comment
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 from tests.unit.kubernetes.diff.manifests import (
     config_map,
     deployment,

@@ -8,7 +8,7 @@ from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.kubernetes.sources.objects import parse_objects
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 from tests.unit.kubernetes.diff.manifests import config_map, diff, list_changes, stream
 
 

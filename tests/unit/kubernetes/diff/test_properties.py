@@ -10,7 +10,7 @@ from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import Comparison, compare
 from foretell.model.summary import count_changes
 from foretell.text.yaml import dump
-from tests.apply_diff import apply_diff
+from tests.support.apply_diff import apply_diff
 from tests.unit.kubernetes.diff.manifests import fuzz_settings, stream
 
 CANARY = "s3cr3tCanary"

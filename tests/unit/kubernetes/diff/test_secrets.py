@@ -16,7 +16,7 @@ from foretell.model.result import Action
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.text.yaml import load_documents
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 from tests.unit.kubernetes.diff.manifests import (
     config_map,
     deployment,

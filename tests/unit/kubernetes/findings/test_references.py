@@ -10,7 +10,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import CompareSettings
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 from tests.unit.kubernetes.findings.objects import (
     compare_row,
     find,

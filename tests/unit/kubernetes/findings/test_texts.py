@@ -5,7 +5,7 @@ import json
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 from tests.unit.kubernetes.findings.objects import find, make, summarize
 
 BROKEN = "sum(rate by (pod) (errors[1m]))"

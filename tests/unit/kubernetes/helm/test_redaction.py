@@ -13,7 +13,7 @@ from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames
-from tests.canary import assert_absent
+from tests.support.canary import assert_absent
 
 CANARY = "canary'\"\\4c1e?&"
 OLD, NEW = "(sensitive value)", "(sensitive value, changed)"

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.real.programs.build import MissingProgram, get_cache_folder
+from tests.support.tools.build import MissingProgram, get_cache_folder
 
 SUITE = "trixie"
 PACKAGES = "ca-certificates,curl,git"

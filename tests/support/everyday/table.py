@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.canary import assert_absent
-from tests.everyday.plans import Run, Shop
-from tests.everyday.routes import ROUTES, TEMPLATE, App, Apps
-from tests.everyday.server import plan_in_both
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import ROUTES, TEMPLATE, App, Apps
+from tests.support.everyday.server import plan_in_both
 
 CANARY = "canary-83f1-Secret"
 _OWNER_KINDS = ("Application", "HelmRelease", "Kustomization")

@@ -16,8 +16,8 @@ from typing import Any
 
 import yaml
 
-from tests.ci_jobs import GITHUB_TOKEN
-from tests.real.workflows import ACTION_NAME
+from tests.support.forges.ci_jobs import GITHUB_TOKEN
+from tests.support.forges.workflows import ACTION_NAME
 from tests.support.paths import ROOT
 
 STAND_INS = Path(__file__).parent / "stand_ins"

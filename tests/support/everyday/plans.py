@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
-from tests.ci_jobs import (
+from tests.support.everyday.routes import URL
+from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
     Edits,
@@ -17,7 +18,6 @@ from tests.ci_jobs import (
     make_github_variables,
     write_event,
 )
-from tests.everyday.routes import URL
 from tests.support.services.github import serve_github
 
 

@@ -32,7 +32,7 @@ from foretell.system.programs import (
 from foretell.system.settings import read_settings
 
 PROGRAMS_FOLDER = Path(__file__).parent
-TESTS_FOLDER = PROGRAMS_FOLDER.parent
+TESTS_FOLDER = PROGRAMS_FOLDER.parents[1]
 _PINS = read_pins() | read_pins(PROGRAMS_FOLDER / "programs.json")
 # For machines without Go. It isn't in programs.json, which has only single executables.
 _GO = Pin(
@@ -215,7 +215,7 @@ PROGRAMS: Mapping[str, Program] = {
 
 
 def list_required() -> list[str]:
-    """Return the programs whose names are quoted in a file of `tests/real`."""
+    """Return the programs whose names are quoted in a test or a helper."""
     tests = [path for path in TESTS_FOLDER.rglob("*.py") if path.parent != PROGRAMS_FOLDER]
     texts = [path.read_text(encoding="utf-8") for path in tests]
     return [name for name in PROGRAMS if any(f'"{name}"' in text for text in texts)]

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.real.programs.build import get_cache_folder
 from tests.support.paths import ROOT
+from tests.support.tools.build import get_cache_folder
 
 NAME = "localhost/foretell:test"
 _CACHED_STAGES = 5

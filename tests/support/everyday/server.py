@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import Any
 
 from foretell.report.markdown.next_steps import NEXT
-from tests.canary import assert_absent
-from tests.ci_jobs import Branches
 from tests.database_dump import dump_database
-from tests.everyday.plans import Run, Shop
-from tests.integration.server.api.github_events import Pull, send_event
 from tests.live_server import LiveServer, run_server
-from tests.real.git_server import serve_git
-from tests.waiting import TIMEOUT
+from tests.support.canary import assert_absent
+from tests.support.everyday.plans import Run, Shop
+from tests.support.forges.ci_jobs import Branches
+from tests.support.forges.git_server import serve_git
+from tests.support.forges.github_events import Pull, send_event
+from tests.support.waiting import TIMEOUT
 
 PASSWORD = "git-canary-4f9Qx7Lm2"
 DEPLOYMENT_PATH = "/v1/workspaces/shop/deployments/fleet"

@@ -25,10 +25,10 @@ import httpx
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.real.act import Runner, make_workflow
-from tests.real.processes import Processes, find_free_ports, is_listening
-from tests.real.workflows import ACTION_NAME, read_documented_workflow
-from tests.waiting import TIMEOUT
+from tests.support.forges.act import Runner, make_workflow
+from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow
+from tests.support.processes import Processes, find_free_ports, is_listening
+from tests.support.waiting import TIMEOUT
 
 OWNER = "alice"
 """Administers the server, and owns all repositories."""
