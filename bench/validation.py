@@ -15,7 +15,7 @@ from bench import Line
 from foretell.system.process_tree import measure_tree_memory
 from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
 from foretell.system.settings import read_settings
-from tests.real.api_server import start_kubernetes
+from tests.support.kubernetes.api_server import start_kubernetes
 from tests.support.processes import Processes
 
 FORETELL = Path(sys.executable).with_name("foretell")

@@ -23,7 +23,7 @@ from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from tests.fleet import PULL_REQUEST, Fleet, open_fleet
 from tests.integration.server.api.harness import serve_locally
-from tests.real.gitops import write_files
+from tests.support.kubernetes.gitops import write_files
 from tests.support.paths import ROOT
 from tests.terraform_cloud_harness import commit, git
 

@@ -18,9 +18,9 @@ import pytest
 
 from tests.aws.providers import format_requirements, install_providers
 from tests.real.conftest import find_real_program, gitea, real_program
-from tests.real.gitops import write_files
 from tests.real.merges.test_gitea import WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, Gitea
+from tests.support.kubernetes.gitops import write_files
 from tests.terraform_text import list_missing
 
 __all__ = ["find_real_program", "gitea", "real_program"]

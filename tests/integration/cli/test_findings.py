@@ -17,8 +17,8 @@ from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import make_commit_check
 from foretell.system.tree import WORKTREE
 from tests.integration.system.test_git_changes import run_git
-from tests.real.gitops import URL, manifest
 from tests.support.forges.ci_jobs import Branches
+from tests.support.kubernetes.gitops import URL, manifest
 
 INVENTORY = f"""
 jobAgents: [{{name: manifests, type: manifests}}]

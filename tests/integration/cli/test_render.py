@@ -9,9 +9,9 @@ import yaml
 
 from foretell.cli.app import run
 from tests.integration.cli.test_findings import INVENTORY, application
-from tests.real.gitops import CANARY, manifest
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import Branches
+from tests.support.kubernetes.gitops import CANARY, manifest
 
 FILES = {
     "inventory.yaml": f"{INVENTORY}ignore: [{{pointers: [/data/mode]}}]",

@@ -10,8 +10,8 @@ import structlog
 from foretell.cli.app import run
 from foretell.text.versions import is_image_update
 from tests.integration.system.test_git_changes import run_git
-from tests.real.gitops import manifest, write_files
 from tests.support.forges.ci_jobs import Branches, Edits
+from tests.support.kubernetes.gitops import manifest, write_files
 
 DIGEST, OTHER_DIGEST = (f"@sha256:{digit * 64}" for digit in "12")
 INVENTORY = """\

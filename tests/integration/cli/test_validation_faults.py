@@ -10,7 +10,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from tests.real.gitops import manifest
+from tests.support.kubernetes.gitops import manifest
 
 
 @pytest.fixture(autouse=True)

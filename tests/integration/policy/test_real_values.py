@@ -23,8 +23,8 @@ from foretell.testing.scripted import ScriptedAgent
 from tests.fakes import FakeAgents
 from tests.integration.engine.harness import EngineHarness, open_harness
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.manifests import config_map, deployment, secret, stream
 from tests.support.tools.downloads import make_opa
-from tests.unit.kubernetes.diff.manifests import config_map, deployment, secret, stream
 from tests.unit.terraform.plan.plan_samples import change, document
 
 CANARY = "q8Zt1VnR4kLw9XbC2mYd"

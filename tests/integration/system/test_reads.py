@@ -9,7 +9,7 @@ from foretell.system.reads import Reads
 from foretell.system.settings import make_agent_settings, make_settings
 from foretell.system.sources import Sources
 from tests.integration.system.test_git_changes import commit, run_git
-from tests.real.gitops import Files, write_files
+from tests.support.kubernetes.gitops import Files, write_files
 
 
 def test_links_and_missing_paths_are_recorded(tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.real.gitops import manifest
 from tests.support.everyday.plans import Run, Shop
+from tests.support.kubernetes.gitops import manifest
 
 WEB_FILE = "web/web.yaml"
 WEB = """\

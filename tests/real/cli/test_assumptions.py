@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.forges.ci_jobs import Edits
+from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
 
 OVERLAY = "apps/web/prod/kustomization.yaml"
 APP = {

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from foretell.kubernetes.gitops import compare
-from tests.real.gitops import manifest
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, App, write_flux, write_helm, write_helmfile
 from tests.support.everyday.server import plan_in_both
 from tests.support.everyday.table import CANARY
+from tests.support.kubernetes.gitops import manifest
 
 APPS = {"web": App(), "api": App()}
 SCALED = {**APPS, "web": App({"replicas": 3})}

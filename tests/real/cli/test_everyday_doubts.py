@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.gitops import manifest
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import (
@@ -22,6 +21,7 @@ from tests.support.everyday.routes import (
     write_helmfile,
 )
 from tests.support.everyday.table import CANARY
+from tests.support.kubernetes.gitops import manifest
 
 APPS = {"web": App({"tag": "1.0.0"}), "api": App()}
 BUMPED = {**APPS, "web": App({"tag": "1.0.1"})}

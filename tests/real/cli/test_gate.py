@@ -23,7 +23,6 @@ from foretell.model.summary import Conclusion
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.sandbox import ThreadIsolation
 from foretell.system.settings import read_settings
-from tests.real.gitops import CANARY, URL, manifest
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
@@ -34,6 +33,7 @@ from tests.support.forges.ci_jobs import (
     make_github_variables,
     write_event,
 )
+from tests.support.kubernetes.gitops import CANARY, URL, manifest
 from tests.support.services.github import serve_github
 
 DENIED = "uses the host's network"

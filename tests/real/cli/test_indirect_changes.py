@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.real.gitops import DEPLOYMENT, manifest
 from tests.support.everyday.plans import Shop
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 

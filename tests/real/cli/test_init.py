@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from tests.real.gitops import (
+from tests.support.kubernetes.gitops import (
     CHART,
     DEPLOYMENT,
     OVERLAY,

@@ -22,12 +22,12 @@ from tests.real.cli.test_assumptions import (
     application_set,
 )
 from tests.real.cli.test_everyday_cases import claim
-from tests.real.gitops import CANARY, DEPLOYMENT, URL, manifest
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_shop
 from tests.support.forges.ci_jobs import Edits
 from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.gitops import CANARY, DEPLOYMENT, URL, manifest
 from tests.support.waiting import TIMEOUT
 
 BEHIND_A_GENERATOR = APP | application_set("apps/web/prod")

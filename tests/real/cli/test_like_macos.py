@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.gitops import CHART, OVERLAY, SCALED, commit_files, write_files
+from tests.support.kubernetes.gitops import CHART, OVERLAY, SCALED, commit_files, write_files
 from tests.support.tools import like_macos
 
 Run = Callable[..., str]

@@ -12,10 +12,10 @@ from foretell.cli import app
 from foretell.errors import ProgramUnusable
 from foretell.system import process
 from foretell.system.programs import Programs
-from tests.real.gitops import manifest
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, URL, App, write_argo_cd, write_flux
 from tests.support.forges.ci_jobs import SUBMODULE, Edits
+from tests.support.kubernetes.gitops import manifest
 
 SYNC = "clusters/prod/flux-system/gotk-sync.yaml"
 GIT = {"kind": "GitRepository", "name": "flux-system", "namespace": "flux-system"}

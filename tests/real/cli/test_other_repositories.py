@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.real.gitops import DEPLOYMENT, manifest
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 OTHER_URL = "https://github.com/acme/warehouse.git"
 SCALED = DEPLOYMENT.replace("replicas: 1", "replicas: 2")

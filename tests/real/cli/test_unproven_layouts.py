@@ -3,11 +3,11 @@
 import pytest
 import yaml
 
-from tests.real.gitops import manifest
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
 from tests.support.forges.ci_jobs import Edits
+from tests.support.kubernetes.gitops import manifest
 
 DEPLOYMENT = """\
 apiVersion: apps/v1

@@ -18,8 +18,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.real.gitops import write_files
 from tests.support.everyday.plans import Shop
+from tests.support.kubernetes.gitops import write_files
 
 Files = dict[str, str]
 Change = tuple[Files, Files]

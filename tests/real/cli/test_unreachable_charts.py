@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.real.gitops import DEPLOYMENT, manifest
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 REGISTRY = "https://charts.invalid"
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}

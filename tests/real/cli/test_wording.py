@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from tests.real.gitops import DEPLOYMENT, manifest
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.forges.ci_jobs import Edits
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 WEB = {"apps/web/web.yaml": DEPLOYMENT}
 APPLICATION = manifest(

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from tests.real.argo_server import IN_CLUSTER
 from tests.real.conformance.scenario import (
     APP,
     LABEL,
@@ -18,7 +17,8 @@ from tests.real.conformance.scenario import (
     deployment,
     document,
 )
-from tests.real.gitops import Files
+from tests.support.argocd.server import IN_CLUSTER
+from tests.support.kubernetes.gitops import Files
 
 OWNERS = "apps/owners.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from foretell.model.result import format_object_title
-from tests.real.api_server import Kubernetes
 from tests.real.conformance.scenario import KINDS, LABEL, Json
+from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.waiting import TIMEOUT
 
 _LABELED = ("Application", "ApplicationSet", "CustomResourceDefinition", "Namespace", "Secret")

@@ -10,10 +10,10 @@ from threading import Thread
 
 import yaml
 
-from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
-from tests.real.argo_server import ArgoCd, start_argo_cd
 from tests.real.conformance.scenario import KINDS
+from tests.support.argocd.server import ArgoCd, start_argo_cd
 from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
 
 
 @dataclass(frozen=True, slots=True)

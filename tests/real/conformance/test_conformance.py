@@ -18,13 +18,13 @@ from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map
-from tests.real.api_server import FindProgram
-from tests.real.argo_repository import GIT, Repository
 from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenarios
 from tests.real.conformance.controllers import ArgoController, Controller, FluxController
 from tests.real.conformance.scenario import NS, URL, Json, Scenario
 from tests.real.conformance.servers import start_servers
-from tests.real.gitops import Files
+from tests.support.argocd.repository import GIT, Repository
+from tests.support.kubernetes.api_server import FindProgram
+from tests.support.kubernetes.gitops import Files
 
 SCENARIOS: Mapping[str, tuple[type[Controller], Scenario]] = {
     f"{prefix}-{name}": (controller, scenario)

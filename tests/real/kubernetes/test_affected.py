@@ -16,7 +16,16 @@ from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done
-from tests.real.gitops import (
+from tests.real.kubernetes.test_flux_and_argo_files import (
+    IN_DEFAULT,
+    OWN_CHART,
+    OWN_SOURCE,
+    ROOT,
+    application,
+    application_set,
+)
+from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
@@ -29,15 +38,6 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.kubernetes.test_flux_and_argo_files import (
-    IN_DEFAULT,
-    OWN_CHART,
-    OWN_SOURCE,
-    ROOT,
-    application,
-    application_set,
-)
-from tests.support.canary import assert_absent
 
 README = {"README.md": "changed"}
 UNREACHABLE = "http://127.0.0.1:1"

@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from foretell.kubernetes.diff import compare
-from tests.real.api_server import Kubernetes
+from tests.support.kubernetes.api_server import Kubernetes
 
 POD = {"restartPolicy": "Always", "containers": [{"name": "c", "image": "i:1"}]}
 JOB_POD = POD | {"restartPolicy": "Never"}

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.kubernetes.argocd.allow_lists import APPLICATION, APPLICATION_SET
 from foretell.kubernetes.sources.allow_lists import AllowList
-from tests.real.crds import list_mismatches, read_spec_schema
+from tests.support.kubernetes.crds import list_mismatches, read_spec_schema
 
 
 @pytest.mark.parametrize(

@@ -13,10 +13,18 @@ from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.system.sandbox import FunctionSandbox
-from tests.real.gitops import CANARY, CHART, DEPLOYMENT, URL, Planner, list_changes, manifest
 from tests.real.kubernetes.test_affected import README, assert_unaffected
 from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import (
+    CANARY,
+    CHART,
+    DEPLOYMENT,
+    URL,
+    Planner,
+    list_changes,
+    manifest,
+)
 
 PARAMETERS = {"name": "Feature/My_Big.Branch", "size": 2000000, "metadata": {"labels": {"a": ""}}}
 TEMPLATES = {

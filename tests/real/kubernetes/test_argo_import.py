@@ -15,7 +15,7 @@ import structlog
 from foretell.cli.app import run
 from foretell.inventory.load import load_inventory
 from foretell.kubernetes.argocd.server.parents import PREVIEW_NAME
-from tests.real.argo_repository import (
+from tests.support.argocd.repository import (
     CONFIG_MAP,
     FILES,
     SLOW_TEMPLATE,
@@ -25,7 +25,7 @@ from tests.real.argo_repository import (
     application_set,
     make_repository,
 )
-from tests.real.argo_server import ArgoCd
+from tests.support.argocd.server import ArgoCd
 from tests.support.waiting import TIMEOUT
 
 REFRESH = {"argocd.argoproj.io/refresh": "hard"}

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from tests.real.argo_repository import (
+from tests.support.argocd.repository import (
     Repository,
     app_of_apps,
     application,
     application_set,
     make_repository,
 )
-from tests.real.argo_server import ArgoCd
+from tests.support.argocd.server import ArgoCd
 from tests.support.processes import Processes
 from tests.support.tools.build import PROGRAMS
 

@@ -27,7 +27,7 @@ from foretell.testing.agents import (
 )
 from foretell.testing.clock import ManualClock
 from foretell.text.yaml import dump
-from tests.real.argo_repository import (
+from tests.support.argocd.repository import (
     FILES,
     SLOW_TEMPLATE,
     Repository,
@@ -37,7 +37,7 @@ from tests.real.argo_repository import (
     make_repository,
     project,
 )
-from tests.real.argo_server import ArgoCd
+from tests.support.argocd.server import ArgoCd
 from tests.support.canary import assert_absent
 
 PLAN_LABEL = "ctrlplane.dev/plan"

@@ -11,7 +11,10 @@ from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
-from tests.real.gitops import (
+from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
+from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
+from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
@@ -22,9 +25,6 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
-from tests.support.canary import assert_absent
 
 __all__ = ["archive", "remote"]
 OWN_CHART = {

@@ -5,7 +5,10 @@ from typing import Any
 
 import pytest
 
-from tests.real.gitops import (
+from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
+from tests.support.canary import assert_absent
+from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
@@ -17,9 +20,6 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
-from tests.support.canary import assert_absent
-from tests.support.forges.git_server import serve_git
 
 __all__ = ["archive", "remote"]
 OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from foretell.kubernetes.flux.fields import ALLOW_LISTS
-from tests.real.crds import list_mismatches, read_spec_schema
+from tests.support.kubernetes.crds import list_mismatches, read_spec_schema
 
 FILES = {
     "ArtifactGenerator": "source-watcher.yaml",

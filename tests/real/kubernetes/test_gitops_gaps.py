@@ -4,7 +4,15 @@ from typing import Any
 
 import pytest
 
-from tests.real.gitops import (
+from tests.real.kubernetes.test_flux_and_argo_files import (
+    IN_DEFAULT,
+    OWN_CHART,
+    ROOT,
+    SECRET,
+    application,
+)
+from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
@@ -14,14 +22,6 @@ from tests.real.gitops import (
     list_changes,
     manifest,
 )
-from tests.real.kubernetes.test_flux_and_argo_files import (
-    IN_DEFAULT,
-    OWN_CHART,
-    ROOT,
-    SECRET,
-    application,
-)
-from tests.support.canary import assert_absent
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 REMOTE = "https://git.example.test/base"

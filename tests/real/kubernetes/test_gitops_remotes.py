@@ -22,7 +22,18 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
-from tests.real.gitops import (
+from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
+from tests.real.kubernetes.test_helm_remotes import (
+    CANARY,
+    FakeRemote,
+    archive,
+    publish_chart,
+    push_chart,
+    remote,
+    tools,
+)
+from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.gitops import (
     CHART,
     DEPLOYMENT,
     OVERLAY,
@@ -36,17 +47,6 @@ from tests.real.gitops import (
     manifest,
     write_files,
 )
-from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
-from tests.real.kubernetes.test_helm_remotes import (
-    CANARY,
-    FakeRemote,
-    archive,
-    publish_chart,
-    push_chart,
-    remote,
-    tools,
-)
-from tests.support.forges.git_server import serve_git
 
 __all__ = ["archive", "remote", "tools"]
 KUSTOMIZATION = "overlays/production/kustomization.yaml"

@@ -28,9 +28,9 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
-from tests.real.gitops import describe_standing
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.gitops import describe_standing
 
 CANARY = "canary-8d1f-secret"
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")

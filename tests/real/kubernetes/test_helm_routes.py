@@ -9,7 +9,7 @@ import pytest
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
 from foretell.testing.agents import plan_until_done
-from tests.real.gitops import CHART, URL, Files, Planner, manifest
+from tests.support.kubernetes.gitops import CHART, URL, Files, Planner, manifest
 
 CRD = "CustomResourceDefinition"
 KEEP = {"helm.sh/resource-policy": "keep"}

@@ -18,7 +18,7 @@ from foretell.model.context import Source
 from foretell.model.result import Action, Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.real.api_server import Kubernetes
+from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.waiting import TIMEOUT
 
 KEEP = {"helm.sh/resource-policy": "keep"}

@@ -15,7 +15,7 @@ from foretell.kubernetes.helmfile.cli import Build
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
-from tests.real.gitops import (
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     OVERLAY,

@@ -25,7 +25,9 @@ from foretell.testing.agents import (
     plan_until_done,
 )
 from foretell.text.yaml import dump
-from tests.real.gitops import (
+from tests.support.canary import assert_absent
+from tests.support.forges.git_server import serve_git
+from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
@@ -37,8 +39,6 @@ from tests.real.gitops import (
     manifest,
     write_files,
 )
-from tests.support.canary import assert_absent
-from tests.support.forges.git_server import serve_git
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 PATCH = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {%s}}"

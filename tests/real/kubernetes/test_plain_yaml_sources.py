@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.gitops import CHART, URL, Files, Planner, manifest
+from tests.support.kubernetes.gitops import CHART, URL, Files, Planner, manifest
 
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 FLUX = {"cluster/app.yaml": manifest("Kustomization", "app", path="app", sourceRef=SOURCE)}

@@ -19,7 +19,7 @@ import yaml
 from foretell.engine.store.rows import Job, Step
 from foretell.server.store.queue import enqueue
 from foretell.system.settings import read_settings
-from tests.real.api_server import Kubernetes
+from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.paths import ROOT
 from tests.support.processes import Processes, find_free_ports
 from tests.support.tools.build import find_go

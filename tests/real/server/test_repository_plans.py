@@ -24,11 +24,11 @@ from tests.integration.server.api.test_webhook_installation import (
     WatchedGithub,
     run_installation,
 )
-from tests.real.gitops import CANARY, CHART, DEPLOYMENT, manifest
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull
+from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, manifest
 from tests.support.services.github import app_key, serve_github
 
 ORIGIN = "https://github.com/acme/shop"

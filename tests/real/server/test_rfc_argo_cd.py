@@ -12,8 +12,8 @@ from tests.demo.examples import make_deployment
 from tests.demo.rfc_rows import assert_argo_cd_example
 from tests.hosted_repository import make_config_map
 from tests.live_server import read_example, run_server
-from tests.real.argo_repository import application
-from tests.real.argo_server import ArgoCd
+from tests.support.argocd.repository import application
+from tests.support.argocd.server import ArgoCd
 from tests.support.forges.ci_jobs import Branches
 
 PAYMENT = "/v1/workspaces/platform/deployments/payment"

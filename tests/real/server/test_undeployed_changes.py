@@ -14,9 +14,9 @@ from tests.hosted_repository import (
     host_repository,
     make_config_map,
 )
-from tests.real.gitops import CANARY, manifest
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import SUBMODULE, Edits
+from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}

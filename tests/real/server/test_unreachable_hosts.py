@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.hosted_repository import NO_DELETES, HostedRepository, host_repository, make_config_map
-from tests.real.gitops import manifest
+from tests.support.kubernetes.gitops import manifest
 
 CHART_HOST = "http://127.0.0.1:1"
 

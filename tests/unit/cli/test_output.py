@@ -22,7 +22,7 @@ from foretell.model.result import Evidence, Kind, KindResult, ResourceChange, St
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from tests.random_reports import RandomValues
-from tests.unit.kubernetes.diff.manifests import config_map, diff
+from tests.support.kubernetes.manifests import config_map, diff
 from tests.unit.report.golden_plans import SCENARIOS
 
 

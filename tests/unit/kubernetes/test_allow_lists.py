@@ -5,7 +5,7 @@ import pytest
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
-from tests.real.crds import list_mismatches
+from tests.support.kubernetes.crds import list_mismatches
 
 SPEC = AllowList("path", irrelevant="retry", sources=AllowList("url", unsupported="plugin"))
 

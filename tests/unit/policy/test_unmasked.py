@@ -10,7 +10,7 @@ from foretell.model.result import Action, Impact, Kind, KindResult
 from foretell.policy.input import _parse_result
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from tests.unit.kubernetes.diff.manifests import config_map, deployment, diff
+from tests.support.kubernetes.manifests import config_map, deployment, diff
 from tests.unit.terraform.plan.plan_samples import change, document, output
 
 

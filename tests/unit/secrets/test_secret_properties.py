@@ -18,7 +18,7 @@ from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import is_common_value, may_be_object_name
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from tests.unit.kubernetes.diff.manifests import (
+from tests.support.kubernetes.manifests import (
     config_map,
     deployment,
     fuzz_settings,

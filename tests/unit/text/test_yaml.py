@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.text.yaml import YamlLimits, dump, load_documents
-from tests.unit.kubernetes.diff.manifests import fuzz_settings
+from tests.support.kubernetes.manifests import fuzz_settings
 
 FINITE = st.floats(allow_nan=False, allow_infinity=False)
 TEXT = st.text(st.characters(exclude_categories=["Cs"]))

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from foretell.model.result import Action
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     ArgoCdHarness,
     chart,
     config_map,

@@ -19,9 +19,9 @@ from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.yaml import dump
-from tests.argo_steps import run_step
-from tests.real.gitops import CANARY, URL, write_files
+from tests.support.argocd.steps import run_step
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import CANARY, URL, write_files
 
 CLUSTERS = (
     ArgoCluster("EU_1", "https://eu", "shop", {"stage": "prod"}, {"team": "red"}),

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.model.result import Action, Unsupported
 from foretell.testing.agents import make_context, make_side, plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     URL,
     ArgoCdHarness,
     chart,

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     ArgoCdHarness,
     config_map,
     deploy,

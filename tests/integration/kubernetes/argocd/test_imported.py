@@ -10,7 +10,7 @@ from foretell.kubernetes.argocd.inventory import build_inventory
 from foretell.model.result import Done
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from foretell.text.yaml import load_documents
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     ADDRESS,
     TOKEN,
     URL,

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     chart,
     config_map,
     deploy,

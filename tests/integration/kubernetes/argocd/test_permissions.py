@@ -6,7 +6,7 @@ import pytest
 
 from foretell.errors import AgentRejected, ForetellError
 from foretell.testing.agents import plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     TOKEN,
     ArgoCdHarness,
     chart,

@@ -12,7 +12,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.result import Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     TOKEN,
     URL,
     ArgoCdHarness,

@@ -9,7 +9,7 @@ import pytest
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.testing.agents import plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     URL,
     ArgoCdHarness,
     chart,

@@ -23,8 +23,8 @@ from foretell.kubernetes.sources.specs import (
     RemoteFile,
 )
 from foretell.text.yaml import dump
-from tests.argo_steps import run_step
-from tests.real.gitops import DEPLOYMENT, URL, Files, write_files
+from tests.support.argocd.steps import run_step
+from tests.support.kubernetes.gitops import DEPLOYMENT, URL, Files, write_files
 
 CHART = {"app/Chart.yaml": ""}
 OVERLAY = {

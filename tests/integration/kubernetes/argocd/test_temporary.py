@@ -15,7 +15,7 @@ from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done, Pending
 from foretell.testing.agents import plan_until_done
-from tests.integration.kubernetes.argocd.harness import (
+from tests.support.argocd.harness import (
     ADDRESS,
     ArgoCdHarness,
     chart,

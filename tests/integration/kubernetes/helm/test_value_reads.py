@@ -10,7 +10,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.helm.chart import Chart, read_chart
 from foretell.kubernetes.helm.config import CONFIG
 from foretell.kubernetes.helm.render import make_helm_inputs, read_values_file
-from tests.unit.kubernetes.findings.objects import compare_row, make
+from tests.support.kubernetes.findings import compare_row, make
 
 FILES = {
     "Chart.yaml": "{name: shop, dependencies: [{name: redis, alias: cache, condition: cache.on}]}",

@@ -15,7 +15,7 @@ from foretell.kubernetes.diff import (
 from foretell.model.digest import Key
 from foretell.model.result import Action, Kind, KindResult
 from foretell.model.summary import count_changes
-from tests.unit.kubernetes.diff.manifests import (
+from tests.support.kubernetes.manifests import (
     config_map,
     deployment,
     diff,

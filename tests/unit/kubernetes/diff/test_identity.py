@@ -20,7 +20,7 @@ from foretell.model.summary import count_changes
 from foretell.policy.input import parse_manifests
 from foretell.report.markdown.comment import format_comparison_comment
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.diff.manifests import (
+from tests.support.kubernetes.manifests import (
     config_map,
     deployment,
     diff,

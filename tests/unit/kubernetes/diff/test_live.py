@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from tests.unit.kubernetes.diff.manifests import config_map, deployment, diff, list_changes
+from tests.support.kubernetes.manifests import config_map, deployment, diff, list_changes
 
 
 def containers(*images: str) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.kubernetes.sources.objects import parse_objects
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.diff.manifests import config_map, diff, list_changes, stream
+from tests.support.kubernetes.manifests import config_map, diff, list_changes, stream
 
 
 def test_items_of_a_list_are_objects() -> None:

@@ -7,7 +7,7 @@ import pytest
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.secrets.masking import Secrets
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.diff.manifests import config_map, deployment, diff, secret, stream
+from tests.support.kubernetes.manifests import config_map, deployment, diff, secret, stream
 
 HIDDEN = "cluster-admin"
 CANARY = "Xk29fjQ81mzPw7Lt"

@@ -11,7 +11,7 @@ from foretell.kubernetes.diff import Comparison, compare
 from foretell.model.summary import count_changes
 from foretell.text.yaml import dump
 from tests.support.apply_diff import apply_diff
-from tests.unit.kubernetes.diff.manifests import fuzz_settings, stream
+from tests.support.kubernetes.manifests import fuzz_settings, stream
 
 CANARY = "s3cr3tCanary"
 ENCODED = base64.b64encode(CANARY.encode()).decode()

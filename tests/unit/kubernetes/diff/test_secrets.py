@@ -17,7 +17,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.text.yaml import load_documents
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.diff.manifests import (
+from tests.support.kubernetes.manifests import (
     config_map,
     deployment,
     diff,

@@ -8,7 +8,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from tests.unit.kubernetes.findings.objects import compare_row, find, make, summarize
+from tests.support.kubernetes.findings import compare_row, find, make, summarize
 
 API, EDGE, BREAKS = "gateway.networking.k8s.io/v1", {"namespace": "edge"}, ["breaks not-permitted"]
 NAMESPACE = make("v1/Namespace", "app", {"labels": {"tier": "public"}})

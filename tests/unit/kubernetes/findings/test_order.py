@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_k
 from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from tests.unit.kubernetes.findings.objects import compare_row, make, summarize
+from tests.support.kubernetes.findings import compare_row, make, summarize
 
 ARGO, FLUX = Deployer(DeployTool.ARGO_CD), Deployer(DeployTool.FLUX)
 HOOK, WEIGHT, WAVE = "helm.sh/hook", "helm.sh/hook-weight", "argocd.argoproj.io/sync-wave"

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from tests.unit.kubernetes.findings.objects import find, make, workload
+from tests.support.kubernetes.findings import find, make, workload
 
 RBAC = "rbac.authorization.k8s.io/v1"
 

@@ -11,7 +11,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import CompareSettings
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.findings.objects import (
+from tests.support.kubernetes.findings import (
     compare_row,
     find,
     make,

@@ -12,7 +12,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import Action, ChangeValues, ResourceChange, Unmasked
-from tests.unit.kubernetes.findings.objects import find, make, service, summarize
+from tests.support.kubernetes.findings import find, make, service, summarize
 
 
 def test_update_of_an_immutable_field_fails() -> None:

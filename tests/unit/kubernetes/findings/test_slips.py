@@ -10,7 +10,7 @@ from foretell.kubernetes.findings.references import is_typo
 from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.topics import list_topics
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
+from tests.support.kubernetes.findings import find, make, service, summarize, workload
 from tests.unit.kubernetes.findings.test_references import RBAC, binding, ingress, mounter, reader
 
 API, WEB = workload(), workload("storefront")

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from tests.support.canary import assert_absent
-from tests.unit.kubernetes.findings.objects import find, make, summarize
+from tests.support.kubernetes.findings import find, make, summarize
 
 BROKEN = "sum(rate by (pod) (errors[1m]))"
 

@@ -19,8 +19,8 @@ from foretell.model.finding import Check, Severity
 from foretell.system.reads import Changes
 from foretell.system.sandbox import CopyingIsolation
 from foretell.text.nested import FieldPath, replace_at
-from tests.unit.kubernetes.findings.lookups import list_unreliable_checks
-from tests.unit.kubernetes.findings.objects import compare_row, make, service, workload
+from tests.support.kubernetes.findings import compare_row, make, service, workload
+from tests.support.kubernetes.lookups import list_unreliable_checks
 
 POD = ("spec", "template")
 CONTAINER = (*POD, "spec", "containers", 0)

@@ -8,7 +8,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.topics import list_topics
 from foretell.text.nested import FieldPath, replace_at
-from tests.unit.kubernetes.findings.objects import find, make, service, summarize, workload
+from tests.support.kubernetes.findings import find, make, service, summarize, workload
 
 API, RELABELED = workload(), workload(labels={"app": "backend"})
 NEW_IMAGE = {"image": "api:2"}

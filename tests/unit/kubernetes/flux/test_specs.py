@@ -12,8 +12,8 @@ from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import DeploySpec, Release, UndeclaredField
-from tests.real.gitops import CANARY, URL, manifest
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.gitops import CANARY, URL, manifest
 
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 CHART = {"spec": {"chart": "charts/web", "sourceRef": SOURCE}}

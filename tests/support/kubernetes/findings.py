@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding
-from tests.unit.kubernetes.findings.lookups import list_unreliable_checks
+from tests.support.kubernetes.lookups import list_unreliable_checks
 
 _NEEDS_ALL = "don't have the namespace"
 """No topic leads from a misspelled namespace to the right one. ADR 46 lists this limit."""

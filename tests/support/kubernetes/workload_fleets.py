@@ -8,8 +8,8 @@ from typing import Any
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.text.nested import FieldPath, replace_at
-from tests.real.gitops import URL, manifest
-from tests.unit.kubernetes.findings.objects import make, service, workload
+from tests.support.kubernetes.findings import make, service, workload
+from tests.support.kubernetes.gitops import URL, manifest
 
 REMOTE_TEMPLATE = json.dumps(
     workload(

@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from tests.real.gitops import URL, manifest
+from tests.support.kubernetes.gitops import URL, manifest
 
 Tree = dict[str, str | Path]
 """The text of each file, or the target of a link."""

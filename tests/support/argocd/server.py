@@ -17,7 +17,12 @@ from typing import Any, TypeVar
 import httpx
 import yaml
 
-from tests.real.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes, start_kubernetes
+from tests.support.kubernetes.api_server import (
+    GO_ENVIRONMENT,
+    FindProgram,
+    Kubernetes,
+    start_kubernetes,
+)
 from tests.support.processes import Processes, find_free_ports, is_listening
 from tests.support.waiting import TIMEOUT
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from tests.real.argo_server import IN_CLUSTER
+from tests.support.argocd.server import IN_CLUSTER
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
