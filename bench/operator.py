@@ -14,8 +14,8 @@ import httpx
 from bench import Line
 from foretell.operator.decisions.names import CLUSTER, TargetRef
 from foretell.operator.scope import CLUSTER_LABEL, encode_secret_data
-from tests.real.operator_cluster import Cluster, Namespace, start_cluster
-from tests.real.operator_scenario import SPEC, UPDATES, encode_state, format_result
+from tests.support.operator.cluster import Cluster, Namespace, start_cluster
+from tests.support.operator.scenario import SPEC, UPDATES, encode_state, format_result
 
 FEW, MANY = 50, 500
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from bench import Line
 from foretell.system.programs import TOFU, Programs
 from foretell.system.settings import read_settings
-from tests.stack_repository import ENVIRONMENTS, NETWORK_MODULE, StackRepository
+from tests.support.terraform.stack_repository import ENVIRONMENTS, NETWORK_MODULE, StackRepository
 
 AFFECTED = [f"{name}/{stack}" for name in ENVIRONMENTS for stack in ("network", "database", "app")]
 CPU_GOAL = 1.3

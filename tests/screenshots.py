@@ -25,7 +25,7 @@ from tests.fleet import PULL_REQUEST, Fleet, open_fleet
 from tests.integration.server.api.harness import serve_locally
 from tests.support.kubernetes.gitops import write_files
 from tests.support.paths import ROOT
-from tests.terraform_cloud_harness import commit, git
+from tests.support.terraform.cloud_harness import commit, git
 
 ASSETS = ROOT / "docs" / "assets"
 WEB = """

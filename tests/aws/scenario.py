@@ -21,7 +21,7 @@ from tests.real.conftest import find_real_program, gitea, real_program
 from tests.real.merges.test_gitea import WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, Gitea
 from tests.support.kubernetes.gitops import write_files
-from tests.terraform_text import list_missing
+from tests.support.terraform.plan_text import list_missing
 
 __all__ = ["find_real_program", "gitea", "real_program"]
 SHOP = (Path(__file__).parent / "shop.tf").read_text()

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.testing.agents import AgentCase, AgentContract
 from tests.support.services.terraform_cloud.state import Script
-from tests.terraform_cloud_harness import TOKEN, UPDATE_PLAN, open_terraform_cloud
+from tests.support.terraform.cloud_harness import TOKEN, UPDATE_PLAN, open_terraform_cloud
 
 
 class TestTerraformCloudAgent(AgentContract):

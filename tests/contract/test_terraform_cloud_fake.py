@@ -17,7 +17,7 @@ from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.terraform_cloud.archivist import OBJECTS
 from tests.support.services.terraform_cloud.http import Call
 from tests.support.services.terraform_cloud.state import Delivery
-from tests.terraform_cloud_harness import (
+from tests.support.terraform.cloud_harness import (
     TOKEN,
     UPDATE_PLAN,
     TerraformCloudHarness,

@@ -8,7 +8,7 @@ import sys
 import time
 from contextlib import suppress
 
-from tests.real.operator_cluster import Cluster, Namespace, download_programs, start_cluster
+from tests.support.operator.cluster import Cluster, Namespace, download_programs, start_cluster
 from tests.support.waiting import TIMEOUT
 
 CHANGE = """--type merge -p '{"spec":{"variables":{"size":"large"}}}'"""

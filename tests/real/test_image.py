@@ -10,8 +10,8 @@ import grimp
 import pytest
 
 from foretell.operator.client.config import load_context
-from tests.real.operator_cluster import EXAMPLES, RUNNER_IMAGE, Cluster
-from tests.real.operator_scenario import Scenario
+from tests.support.operator.cluster import EXAMPLES, RUNNER_IMAGE, Cluster
+from tests.support.operator.scenario import Scenario
 from tests.support.tools.build import PROGRAMS
 from tests.support.tools.image import Image
 from tests.support.waiting import TIMEOUT

@@ -9,8 +9,8 @@ import pytest
 from foretell.cli.app import run
 from foretell.terraform.execution.result import parse_result
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests.runner_pod import FakePod, get_error_kind_and_step, list_steps
-from tests.unit.terraform.plan.plan_samples import SECRET, change, document
+from tests.support.operator.runner_pod import FakePod, get_error_kind_and_step, list_steps
+from tests.support.terraform.plan_samples import SECRET, change, document
 
 PLAN_WITH_CHANGES = 'for last; do :; done; touch "${last#-out=}"; exit 2'
 

@@ -15,7 +15,7 @@ from foretell.model.verdict import Rule, Verdict
 from tests.fakes import FakeAgents, ScriptedValidator
 from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.services.terraform_cloud.state import Script
-from tests.terraform_cloud_harness import (
+from tests.support.terraform.cloud_harness import (
     ENVIRON,
     TOKEN,
     UPDATE_PLAN,

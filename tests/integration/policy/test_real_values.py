@@ -24,8 +24,8 @@ from tests.fakes import FakeAgents
 from tests.integration.engine.harness import EngineHarness, open_harness
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.manifests import config_map, deployment, secret, stream
+from tests.support.terraform.plan_samples import change, document
 from tests.support.tools.downloads import make_opa
-from tests.unit.terraform.plan.plan_samples import change, document
 
 CANARY = "q8Zt1VnR4kLw9XbC2mYd"
 KEY = Key(bytes(32))

@@ -8,9 +8,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.e2e.program import FORETELL
-from tests.stack_repository import ENVIRONMENTS, NETWORK_MODULE, PASSWORD, StackRepository
 from tests.support.canary import assert_absent
 from tests.support.forges.gitea_server import REVIEWER, VISITOR, Gitea, GiteaJob
+from tests.support.terraform.stack_repository import (
+    ENVIRONMENTS,
+    NETWORK_MODULE,
+    PASSWORD,
+    StackRepository,
+)
 
 KEY = "canary-plan-key-" + "k" * 16
 NEW_PASSWORD = "canary-Zq81-new"

@@ -21,7 +21,6 @@ from foretell.cli.app import run
 from foretell.system.http_server import serve_app
 from tests.e2e.program import FORETELL
 from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
-from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -31,7 +30,8 @@ from tests.support.forges.ci_jobs import (
 )
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import FakeGitlab
-from tests.terragrunt_repository import create_units, list_units
+from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+from tests.support.terraform.terragrunt_repository import create_units, list_units
 
 KEY = "canary-plan-key-" + "k" * 16
 DNS = "live/dev/dns/main.tf"

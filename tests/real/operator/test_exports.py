@@ -9,8 +9,8 @@ from foretell.operator.decisions.decision import MINUTE
 from foretell.operator.decisions.inputs_hash import hash_exports
 from foretell.operator.decisions.names import CLUSTER, POOL
 from foretell.operator.manager import Manager
-from tests.real.operator_cluster import RUNNER_IMAGE
-from tests.real.operator_scenario import CrashingScenario, Scenario
+from tests.support.operator.cluster import RUNNER_IMAGE
+from tests.support.operator.scenario import CrashingScenario, Scenario
 
 GUARDED = "apply guard-deletes"
 ALLOWED = "apply guard-deletes allow-deletes-hash"

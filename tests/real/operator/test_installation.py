@@ -11,9 +11,9 @@ from foretell.cli.operator import operator
 from foretell.operator.decisions.names import CLUSTER
 from foretell.operator.scope import find_condition
 from foretell.text.nested import find_maps
-from tests.admission_cases import MANAGER, SPEC_EDITS, WEBHOOK_CASES, plan
-from tests.real.operator_cluster import SYSTEM, Cluster, Namespace, read_commands, wait_for
-from tests.real.operator_scenario import LABELS, SPEC, format_result
+from tests.support.operator.admission_cases import MANAGER, SPEC_EDITS, WEBHOOK_CASES, plan
+from tests.support.operator.cluster import SYSTEM, Cluster, Namespace, read_commands, wait_for
+from tests.support.operator.scenario import LABELS, SPEC, format_result
 
 APPROVED = plan(by="alice")
 WITHOUT_WEBHOOK: list[tuple[Any, Any, bool]] = [

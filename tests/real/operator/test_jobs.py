@@ -9,8 +9,8 @@ import pytest
 
 from foretell.operator.decisions.names import CLUSTER, POOL
 from foretell.operator.scope import find_condition
-from tests.real.operator_cluster import MERGE, wait_for
-from tests.real.operator_scenario import Scenario, format_result
+from tests.support.operator.cluster import MERGE, wait_for
+from tests.support.operator.scenario import Scenario, format_result
 
 NOT_STARTED = "False/JobNotStarted"
 NO_IMAGE = {"waiting": {"reason": "ErrImagePull", "message": "module:1: not found"}}

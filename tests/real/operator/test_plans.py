@@ -17,8 +17,8 @@ from foretell.operator.scope import (
     make_owner_reference,
 )
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests import admission_cases
-from tests.real.operator_scenario import (
+from tests.support.operator import admission_cases
+from tests.support.operator.scenario import (
     DELETES,
     LABELS,
     SPEC,

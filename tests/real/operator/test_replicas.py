@@ -15,8 +15,8 @@ from foretell.operator.endpoints import make_webhook_app
 from foretell.system.clock import SystemClock
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock
-from tests.admission_cases import plan
-from tests.real.operator_cluster import SYSTEM
+from tests.support.operator.admission_cases import plan
+from tests.support.operator.cluster import SYSTEM
 from tests.support.waiting import TIMEOUT
 
 KIND = "ValidatingWebhookConfiguration"

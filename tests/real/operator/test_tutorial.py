@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from tests.real.operator_cluster import (
+from tests.support.operator.cluster import (
     EXAMPLES,
     Cluster,
     Namespace,

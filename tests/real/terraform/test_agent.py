@@ -27,7 +27,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
-from tests.real.terraform_harness import (
+from tests.support.terraform.harness import (
     BACKEND,
     TerraformHarness,
     get_result,

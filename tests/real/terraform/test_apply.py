@@ -14,16 +14,16 @@ import pytest
 from foretell.cli.app import run
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.e2e.program import FORETELL
-from tests.runner_pod import assert_no_secret
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
     make_github_variables,
     write_event,
 )
+from tests.support.operator.runner_pod import assert_no_secret
 from tests.support.paths import ROOT
 from tests.support.services.github import serve_github
-from tests.unit.terraform.plan.plan_samples import KEY, SECRET
+from tests.support.terraform.plan_samples import KEY, SECRET
 
 HOWTO = (ROOT / "docs/guides/apply.md").read_text()
 (MAIN,) = re.findall(r"(?s)```hcl\n(.*?)```", HOWTO)

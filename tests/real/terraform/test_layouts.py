@@ -7,7 +7,7 @@ import pytest
 
 from foretell.cli.app import run
 from tests.real.terraform.test_stacks import Plan, plan, program, repository, summarize
-from tests.stack_repository import PASSWORD, StackRepository
+from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
 __all__ = ["plan", "program", "repository"]
 INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'

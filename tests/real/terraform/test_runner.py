@@ -11,8 +11,8 @@ import pytest
 
 from foretell.terraform.execution.result import ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests.runner_pod import VALUE, FakePod, get_error_kind_and_step, list_steps
-from tests.unit.terraform.plan.plan_samples import SECRET
+from tests.support.operator.runner_pod import VALUE, FakePod, get_error_kind_and_step, list_steps
+from tests.support.terraform.plan_samples import SECRET
 
 DATA = "module.role.terraform_data"
 NO_DRIFT = Drift(False, 0, 0, 0, 0, ())

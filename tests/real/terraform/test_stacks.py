@@ -11,7 +11,7 @@ import structlog
 from foretell.cli.app import run
 from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.states import REMOTE_STATE, format_override, make_address
-from tests.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 
 NEW_PASSWORD = "canary-Zq81-new"
 Plan = Callable[..., dict[str, Any]]

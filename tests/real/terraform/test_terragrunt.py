@@ -14,8 +14,14 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from tests.stack_repository import PASSWORD, StackRepository
-from tests.terragrunt_repository import DNS, INCLUDE, NETWORK, create_units, list_units
+from tests.support.terraform.stack_repository import PASSWORD, StackRepository
+from tests.support.terraform.terragrunt_repository import (
+    DNS,
+    INCLUDE,
+    NETWORK,
+    create_units,
+    list_units,
+)
 
 _RESOURCE = 'variable "note" { default = "" }\nresource "terraform_data" "a" { input = var.note }\n'
 _S3 = """\

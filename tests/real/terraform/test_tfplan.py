@@ -15,7 +15,7 @@ from foretell.terraform.plan.compare import compare
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.verdict import PlanCategory, classify_plan
-from tests.real.terraform_harness import resource_block
+from tests.support.terraform.harness import resource_block
 
 KEY = b"k" * 32
 SECRET = "S3cr3t-Value-42"

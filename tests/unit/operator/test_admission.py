@@ -1,7 +1,7 @@
 import pytest
 
 from foretell.operator.decisions.admission import validate_admission
-from tests.admission_cases import MANAGER, WEBHOOK_CASES, plan
+from tests.support.operator.admission_cases import MANAGER, WEBHOOK_CASES, plan
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ from foretell.operator.decisions.lifecycle import (
 from foretell.operator.decisions.names import CLUSTER, TargetRef
 from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests import admission_cases
+from tests.support.operator import admission_cases
 
 TARGET = TargetRef(CLUSTER, "default", "demo")
 Event = tuple[str, int]

@@ -11,7 +11,7 @@ from foretell.policy.input import _parse_result
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.kubernetes.manifests import config_map, deployment, diff
-from tests.unit.terraform.plan.plan_samples import change, document, output
+from tests.support.terraform.plan_samples import change, document, output
 
 
 def assert_same_input(result: KindResult) -> None:

@@ -42,7 +42,7 @@ from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.diff.unified import diff_texts
 from tests.random_reports import HOSTILE_TEXTS, RandomValues
-from tests.unit.terraform.plan.plan_samples import change, plan
+from tests.support.terraform.plan_samples import change, plan
 
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
 DETAILS_START = re.compile(r"<details>\n<summary>[^<>]*</summary>\n?")

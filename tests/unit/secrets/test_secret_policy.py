@@ -18,7 +18,7 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from foretell.testing.agents import make_context, make_side
 from tests.support.kubernetes.manifests import config_map, secret, stream
-from tests.unit.terraform.plan.plan_samples import change, document, list_result_texts, output
+from tests.support.terraform.plan_samples import change, document, list_result_texts, output
 
 MASK = "(sensitive value)"
 TOKEN = "q8Zt1VnR4kLw9XbC2mYd"

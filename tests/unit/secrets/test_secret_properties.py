@@ -25,7 +25,7 @@ from tests.support.kubernetes.manifests import (
     secret,
     stream,
 )
-from tests.unit.terraform.plan.plan_samples import (
+from tests.support.terraform.plan_samples import (
     REAL_PLANS,
     change,
     document,

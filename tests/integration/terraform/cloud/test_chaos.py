@@ -12,7 +12,7 @@ import pytest
 from foretell.errors import AgentUnavailable
 from foretell.model.result import Done, Pending
 from tests.support.services.terraform_cloud.faults import Failure, Fault
-from tests.terraform_cloud_harness import TerraformCloudHarness, open_terraform_cloud
+from tests.support.terraform.cloud_harness import TerraformCloudHarness, open_terraform_cloud
 
 FAILURES: list[Failure | int] = [
     500,

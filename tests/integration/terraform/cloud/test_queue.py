@@ -19,7 +19,7 @@ from foretell.terraform.cloud.invocation import (
 )
 from tests.support.services.in_process import call_in_process
 from tests.support.services.terraform_cloud.state import Organization
-from tests.terraform_cloud_harness import (
+from tests.support.terraform.cloud_harness import (
     TerraformCloudHarness,
     open_terraform_cloud,
     poll_until_settled,

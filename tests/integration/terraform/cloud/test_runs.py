@@ -29,7 +29,7 @@ from tests.support.services.in_process import call_in_process
 from tests.support.services.terraform_cloud.archivist import OBJECTS
 from tests.support.services.terraform_cloud.faults import Failure, Fault
 from tests.support.services.terraform_cloud.state import Delivery
-from tests.terraform_cloud_harness import (
+from tests.support.terraform.cloud_harness import (
     TOKEN,
     UPDATE_PLAN,
     TerraformCloudHarness,

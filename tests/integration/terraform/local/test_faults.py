@@ -6,7 +6,6 @@ import os
 import select
 import signal
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -38,22 +37,8 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
+from tests.support.terraform.faults import KEY, SECRET, write_fake
 from tests.support.waiting import TIMEOUT, skip_time
-
-SECRET = "S3cr3t-Value-42"
-KEY = "k" * 32
-
-
-FAKE = Path(__file__).with_name("fake_terraform.py")
-
-
-def write_fake(folder: Path) -> Path:
-    """Write the program to a folder of its own."""
-    folder.mkdir()
-    path = folder / "terraform"
-    path.write_text(f"#!{sys.executable} -S\n{FAKE.read_text()}")
-    path.chmod(0o755)
-    return path
 
 
 @pytest.fixture(autouse=True)

@@ -19,7 +19,7 @@ from foretell.terraform.local.transfer import PlanTransfer
 from foretell.terraform.plan.stack_result import StackOutcome
 from foretell.terraform.stack import read_stack
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.integration.terraform.local.test_faults import KEY, SECRET, write_fake
+from tests.support.terraform.faults import KEY, SECRET, write_fake
 
 CONFIG = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"}}
 

@@ -22,7 +22,7 @@ from foretell.terraform.local.stacks import read_stacks, read_target_stack
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.stack_repository import NETWORK_MODULE, STACKS, StackRepository
+from tests.support.terraform.stack_repository import NETWORK_MODULE, STACKS, StackRepository
 
 NETWORK, DATABASE = "live/dev/network", "live/dev/database"
 CHANGED = {"actions": ["update"], "before": "a", "after": "b", "after_unknown": False}

@@ -4,7 +4,7 @@ import pytest
 
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.plan.redaction import MaskingRules
-from tests.unit.terraform.plan.plan_samples import SECRET, change, plan
+from tests.support.terraform.plan_samples import SECRET, change, plan
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Summaries have addresses, actions and counts, within their limits."""
 
 from foretell.terraform.execution.summary import describe_deletions, summarize_drift, summarize_plan
-from tests.unit.terraform.plan.plan_samples import KEY, change, output, plan
+from tests.support.terraform.plan_samples import KEY, change, output, plan
 
 
 def test_entries_are_sorted_and_have_all_labels() -> None:

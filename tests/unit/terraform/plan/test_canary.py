@@ -13,7 +13,7 @@ from foretell.errors import InvalidRequest
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets, redact
 from foretell.terraform.plan.verdict import classify_plan
-from tests.unit.terraform.plan.plan_samples import (
+from tests.support.terraform.plan_samples import (
     REAL_PLANS,
     SECRET,
     change,

@@ -3,7 +3,7 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.terraform.plan.compare import compare
 from foretell.terraform.plan.redaction import redact
-from tests.unit.terraform.plan.plan_samples import SECRET, change, output, plan
+from tests.support.terraform.plan_samples import SECRET, change, output, plan
 
 BASE = change("x.a", "update", {"v": 1, "l": [1, {"k": 1}]}, {"v": 2, "l": [1, {"k": 2}]})
 

@@ -9,7 +9,7 @@ from foretell.model.result import Impact, ResourceChange
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from foretell.text.diff.hunks import assign_fields, split_hunks
-from tests.unit.terraform.plan.plan_samples import REAL_PLANS, SECRET, change, plan
+from tests.support.terraform.plan_samples import REAL_PLANS, SECRET, change, plan
 
 
 def make_update(before: Any, after: Any, actions: str = "update", **fields: Any) -> ResourceChange:

@@ -12,7 +12,7 @@ from foretell.model.impact import is_destructive
 from foretell.model.inventory import CompareSettings
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from tests.unit.terraform.plan.plan_samples import SECRET, change, plan
+from tests.support.terraform.plan_samples import SECRET, change, plan
 
 AWS_PLAN = Path(__file__).parent / "aws_plan.json"
 EVERYWHERE = ["0.0.0.0/0"]

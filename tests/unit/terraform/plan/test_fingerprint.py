@@ -8,7 +8,7 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.terraform.fingerprints import load_fingerprint, save_fingerprint
 from foretell.terraform.plan.fingerprint import compare_fingerprints, make_fingerprint
-from tests.unit.terraform.plan.plan_samples import KEY, SECRET, change, output, plan
+from tests.support.terraform.plan_samples import KEY, SECRET, change, output, plan
 
 
 def test_reports_each_kind_of_difference() -> None:

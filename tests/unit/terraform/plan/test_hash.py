@@ -9,7 +9,7 @@ from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, serialize_change
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import redact
-from tests.unit.terraform.plan.plan_samples import KEY, change, document, output, plan
+from tests.support.terraform.plan_samples import KEY, change, document, output, plan
 
 
 def hash_update(before, after, **fields) -> str:

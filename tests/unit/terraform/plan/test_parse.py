@@ -13,7 +13,7 @@ from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.report import format_markdown
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.verdict import classify_plan
-from tests.unit.terraform.plan.plan_samples import KEY, REAL_PLANS, SECRET, change, document, plan
+from tests.support.terraform.plan_samples import KEY, REAL_PLANS, SECRET, change, document, plan
 
 
 @pytest.mark.parametrize("version", ["0.1", "0.2", "1.0", "1.2", "1.99"])

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.terraform.installation import read_installation
 from foretell.terraform.plan.configuration import find_provisioned_changes
-from tests.unit.terraform.plan.plan_samples import change, plan
+from tests.support.terraform.plan_samples import change, plan
 
 
 def test_only_creations_and_deletions_run_provisioners() -> None:

@@ -5,7 +5,7 @@ from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import DEFAULT_RULES
 from foretell.terraform.plan.result import PlanResult, make_plan_result
 from foretell.terraform.plan.stack_result import BaseComparison, StackRun, add_stack_facts
-from tests.unit.terraform.plan.plan_samples import change, plan
+from tests.support.terraform.plan_samples import change, plan
 
 
 def describe(parsed: ParsedPlan, base: BaseComparison, backend: StateBackend) -> PlanResult:

@@ -24,7 +24,7 @@ from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.exact_json import dumps, loads
 from tests.support.apply_diff import apply_diff
-from tests.unit.terraform.plan.plan_samples import (
+from tests.support.terraform.plan_samples import (
     KEY,
     SECRET,
     change,

@@ -6,7 +6,7 @@ from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.report import make_summary
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.verdict import PlanCategory, classify_plan, count_changes
-from tests.unit.terraform.plan.plan_samples import change, load_real_plan, output, plan
+from tests.support.terraform.plan_samples import change, load_real_plan, output, plan
 
 SAME = ({"v": 1}, {"v": 1})
 

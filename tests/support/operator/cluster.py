@@ -1,6 +1,6 @@
 """A real control plane with the operator's chart, and stand-ins for nodes and Cluster API.
 
-`python -m tests.real.operator_cluster` runs all of it, so you can follow the tutorial.
+`python -m tests.support.operator.cluster` runs all of it, so you can follow the tutorial.
 """
 
 import itertools
@@ -28,13 +28,13 @@ from foretell.operator.client.config import Context, load_context
 from foretell.operator.jobs import find_final_condition
 from foretell.operator.scope import decode_secret_data, make_owner_reference
 from foretell.system.api_server import CERTIFICATE_FILE
-from tests.real.operator_pod import run_container
 from tests.support.kubernetes.api_server import (
     GO_ENVIRONMENT,
     FindProgram,
     Kubernetes,
     start_kubernetes,
 )
+from tests.support.operator.pod import run_container
 from tests.support.paths import ROOT
 from tests.support.processes import Processes, find_free_ports, is_listening
 from tests.support.tools.build import PROGRAMS, MissingProgram, find, find_or_build, is_built

@@ -26,9 +26,9 @@ from foretell.operator.storage import Record
 from foretell.system.clock import SystemClock
 from foretell.testing.clock import ManualClock
 from foretell.text.nested import get_field
-from tests.real.operator_cluster import RUNNER_IMAGE, Cluster, wait_for
+from tests.support.operator.cluster import RUNNER_IMAGE, Cluster, wait_for
 
-MODULES = Path(__file__).with_name("operator_modules")
+MODULES = Path(__file__).with_name("modules")
 LABELS = {"labels": {CLUSTER_LABEL: "demo"}}
 SPEC = {"source": {"image": "module:1"}, "variables": {"size": 1}}
 DELETES = {"hash": "p2:a", "create": 0, "update": 1, "delete": 1, "resources": ["a.b (delete)"]}

@@ -10,7 +10,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.terraform.execution.result import MAX_BYTES, RunResult, parse_result
-from tests.unit.terraform.plan.plan_samples import KEY, SECRET
+from tests.support.terraform.plan_samples import KEY, SECRET
 
 VALUE = "Ordinary-value-55"
 """An input that isn't sensitive. The runner doesn't report it either."""

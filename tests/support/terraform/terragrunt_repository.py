@@ -5,7 +5,7 @@
 `database` reads the outputs `subnet` and `phrase` of `network`, and has mocks for them.
 """
 
-from tests.stack_repository import PASSWORD, StackRepository
+from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
 NETWORK = "modules/network/main.tf"
 DATABASE = "live/dev/database/terragrunt.hcl"

@@ -1,0 +1,17 @@
+"""Install a fake `terraform` executable that fails on demand."""
+
+import sys
+from pathlib import Path
+
+SECRET = "S3cr3t-Value-42"
+KEY = "k" * 32
+FAKE = Path(__file__).with_name("fake_terraform.py")
+
+
+def write_fake(folder: Path) -> Path:
+    """Write the program to a folder of its own."""
+    folder.mkdir()
+    path = folder / "terraform"
+    path.write_text(f"#!{sys.executable} -S\n{FAKE.read_text()}")
+    path.chmod(0o755)
+    return path
