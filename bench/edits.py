@@ -10,7 +10,7 @@ from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.report.edits import group_edits
-from tests.unit.report.golden_plans import make_change, make_invocation, make_result, make_target
+from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 TARGETS = 1_000
 OBJECTS = 20

@@ -48,8 +48,8 @@ from foretell.server.store.postgres import open_database
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.settings import Settings
 from foretell.testing.clock import ManualClock
-from tests.contract.store.harness import StoreHarness
 from tests.support.services.github import FakeGithub, app_key
+from tests.support.store_contract.harness import StoreHarness
 
 ROUNDS = 3
 DIFFS, DIFF_BYTES = 300, 100_000

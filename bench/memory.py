@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import psycopg
 
 from bench import Line
-from tests.e2e.program import (
+from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,

@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 
 from bench import Line
-from tests.e2e.program import (
+from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,

@@ -13,7 +13,7 @@ import psycopg
 from bench import Line
 from bench.memory import SETTINGS
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from tests.e2e.program import (
+from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,

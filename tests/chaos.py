@@ -22,7 +22,12 @@ from typing import Any
 import httpx
 import psycopg
 
-from tests.e2e.program import (
+from tests.real.cli.test_everyday_cases import claim
+from tests.support.everyday.server import FLEET
+from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github
+from tests.support.forges.git_server import serve_git
+from tests.support.forges.github_events import SECRET, Pull, send_event
+from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,
@@ -30,11 +35,6 @@ from tests.e2e.program import (
     open_installation,
     put_inventory,
 )
-from tests.real.cli.test_everyday_cases import claim
-from tests.support.everyday.server import FLEET
-from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github
-from tests.support.forges.git_server import serve_git
-from tests.support.forges.github_events import SECRET, Pull, send_event
 from tests.support.services.github import serve_github
 
 ROUNDS = 30

@@ -14,8 +14,13 @@ from typing import Any
 
 import schemathesis
 
-from tests.e2e.program import make_inventory, open_installation, put_inventory, request_plan
 from tests.support.paths import ROOT
+from tests.support.server.installation import (
+    make_inventory,
+    open_installation,
+    put_inventory,
+    request_plan,
+)
 
 WEBHOOK_SECRET = "the secret of the webhook"
 SETTINGS = {

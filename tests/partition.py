@@ -26,9 +26,9 @@ from foretell.server.auth.tokens import ensure_first_token
 from foretell.server.setup import open_backend, serve_api
 from foretell.system.settings import read_settings
 from tests.chaos import POLICY
-from tests.e2e.program import FORETELL, PLAN
-from tests.real.postgres_server import PostgresServer
 from tests.support.processes import Processes
+from tests.support.server.installation import FORETELL, PLAN
+from tests.support.server.postgres import PostgresServer
 from tests.support.tools.build import MissingProgram, find
 
 WORKERS = 4

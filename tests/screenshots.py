@@ -21,10 +21,10 @@ from playwright.async_api import Page, async_playwright
 
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
-from tests.fleet import PULL_REQUEST, Fleet, open_fleet
-from tests.integration.server.api.harness import serve_locally
 from tests.support.kubernetes.gitops import write_files
 from tests.support.paths import ROOT
+from tests.support.server.api_harness import serve_locally
+from tests.support.server.fleet import PULL_REQUEST, Fleet, open_fleet
 from tests.support.terraform.cloud_harness import commit, git
 
 ASSETS = ROOT / "docs" / "assets"

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.engine.store.rows import Step
 from foretell.server.store.postgres import PostgresStore, open_store
-from tests.contract.store import QueueReader, StoreContract
+from tests.support.store_contract import QueueReader, StoreContract
 
 SELECT_QUEUED_JOBS = """
 SELECT entrypoint, convert_from(payload, 'UTF8'),

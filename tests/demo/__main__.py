@@ -25,8 +25,8 @@ from foretell.system.log import configure_logging
 from foretell.system.settings import read_settings
 from tests.demo import pull_request_page
 from tests.demo.examples import OWNER, Example, ExampleServer, commit_payment_chart, serve_examples
-from tests.live_server import LiveServer
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.live_server import LiveServer
 
 _TOOL_SETTINGS = {"cache_dir", "chart_roots", "helm", "opa"}
 """The user's settings that apply. The demo never uses their database or their GitHub."""

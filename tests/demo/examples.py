@@ -13,10 +13,10 @@ import yaml
 
 from foretell.system.clock import SystemClock
 from foretell.system.http_server import serve_app
-from tests.live_server import LiveServer, read_example, run_server
 from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.paths import ROOT
+from tests.support.server.live_server import LiveServer, read_example, run_server
 from tests.support.services.argocd import ADMIN, Chart, Directory, FakeArgoCD, RenderInputs
 from tests.support.services.github.rate_limits import Limits
 from tests.support.services.terraform_cloud.server import FakeTerraformCloud

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.program import Installation, open_installation
+from tests.support.server.installation import Installation, open_installation
 
 
 @pytest.fixture

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 
 from foretell.system.programs import HELM
-from tests.database_dump import dump_database
 from tests.e2e.bad_charts import (
     CANARY,
     CANARY_VARIABLE,
     make_inventory,
     write_charts,
 )
-from tests.e2e.program import (
+from tests.support.server.database import dump_database
+from tests.support.server.installation import (
     PLAN,
     Installation,
     follow_plan,

@@ -7,7 +7,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from tests.e2e.program import (
+from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,

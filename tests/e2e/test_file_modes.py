@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.program import Installation
+from tests.support.server.installation import Installation
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 INVENTORY = """

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.e2e.program import (
+from tests.support.server.installation import (
     Installation,
     follow_plan,
     list_statuses,

@@ -1,6 +1,6 @@
 """Recover an embedded database whose secret key is lost."""
 
-from tests.e2e.program import (
+from tests.support.server.installation import (
     PLAN,
     Installation,
     follow_plan,

@@ -12,8 +12,8 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.e2e.program import Installation
 from tests.support.paths import ROOT
+from tests.support.server.installation import Installation
 
 GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 

@@ -10,9 +10,9 @@ import pytest
 import foretell
 from foretell.errors import ForetellError
 from foretell.kubernetes.agent import KubernetesAgent
-from tests.live_server import read_code_block
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop, make_shop
+from tests.support.server.live_server import read_code_block
 
 WEB = """\
 apiVersion: apps/v1

@@ -16,7 +16,6 @@ from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
 from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
-from tests.real.postgres_server import PostgresServer
 from tests.support.argocd.server import ArgoCd, start_argo_cd
 from tests.support.forges.gitea_server import Gitea, start_gitea
 from tests.support.kubernetes.api_server import Kubernetes, start_kubernetes
@@ -25,6 +24,7 @@ from tests.support.operator.cluster import Cluster, start_cluster
 from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
 from tests.support.processes import Processes
+from tests.support.server.postgres import PostgresServer
 from tests.support.tools.build import MissingProgram, find, get_cache_folder, read_version
 from tests.support.tools.debian_root import build_debian_root
 from tests.support.tools.image import Image, build_image

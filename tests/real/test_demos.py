@@ -13,8 +13,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.e2e.program import open_installation
 from tests.support.paths import ROOT
+from tests.support.server.installation import open_installation
 from tests.support.waiting import TIMEOUT
 
 

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.integration.engine.harness import EngineHarness, open_harness
+from tests.support.engine.harness import EngineHarness, open_harness
 
 
 @pytest.fixture

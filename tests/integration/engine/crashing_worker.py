@@ -20,9 +20,9 @@ from foretell.model.summary import PlanReport
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.testing.scripted import CHANGED, ScriptedAgent
-from tests.fakes import FakeAgents
-from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.engine.harness import EngineHarness, open_harness
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.faulty_store import FaultyStore
+from tests.support.engine.harness import EngineHarness, open_harness
 
 OPTIONS = QueueOptions(
     stale_after=timedelta(milliseconds=300), retry_after=timedelta(milliseconds=10)

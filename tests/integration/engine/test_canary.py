@@ -15,9 +15,9 @@ from foretell.report.markdown.comment import format_comment
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter
-from tests.integration.engine.harness import MINUTE, EngineHarness, make_policy
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import MINUTE, EngineHarness, make_policy
 from tests.support.waiting import TIMEOUT
 
 CANARY = "canary-5f0c9d"

@@ -20,7 +20,7 @@ from foretell.model.result import Status
 from foretell.model.target import explain_no_targets
 from foretell.model.verdict import VerdictStatus
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
-from tests.integration.engine.harness import EngineHarness, make_policy
+from tests.support.engine.harness import EngineHarness, make_policy
 
 TOO_EXPENSIVE = "too much time or memory"
 TEN = str(list(range(10)))

@@ -41,9 +41,9 @@ from foretell.model.verdict import Verdict
 from foretell.report.document import encode_report
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import FakeAgents, ScriptedValidator
-from tests.integration.engine.harness import MINUTE, EngineHarness
-from tests.unit.report.golden_plans import SCENARIOS, Scenario
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.harness import MINUTE, EngineHarness
+from tests.support.report.golden_plans import SCENARIOS, Scenario
 
 ID_OR_TIMESTAMP = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\dT[0-9:.]+Z")
 

@@ -12,8 +12,8 @@ from foretell.model.summary import PlanReport, describe_changes
 from foretell.model.target import PART_OF
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result
-from tests.fakes import FakeAgents, ScriptedValidator
-from tests.integration.engine.harness import (
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.harness import (
     EngineHarness,
     make_policy,
     make_resources,

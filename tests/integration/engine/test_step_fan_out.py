@@ -30,8 +30,8 @@ from foretell.model.result import Status
 from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, format_summary_line
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import EngineHarness, make_resources
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import EngineHarness, make_resources
 
 
 async def count_rows(harness: EngineHarness) -> tuple[int, int]:

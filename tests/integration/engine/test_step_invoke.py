@@ -13,8 +13,8 @@ from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanSt
 from foretell.model.result import Done, Outcome, Pending, Status, Unsupported
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import (
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import (
     MINUTE,
     SECOND,
     EngineHarness,

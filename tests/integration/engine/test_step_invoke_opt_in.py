@@ -8,8 +8,8 @@ from foretell.model.inventory import PlanSettings
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.model.result import Done, Pending, Status
 from foretell.testing.scripted import CHANGED, ScriptedAgent, make_result
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import SECOND, EngineHarness, make_policy
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import SECOND, EngineHarness, make_policy
 
 
 def install_opt_in_agent(harness: EngineHarness) -> ScriptedAgent:

@@ -10,8 +10,8 @@ from foretell.errors import RateLimited, Unavailable
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.model.result import Pending
 from foretell.testing.scripted import CHANGED, ScriptedAgent
-from tests.fakes import RecordingReporter
-from tests.integration.engine.harness import EngineHarness, QueuedJob, make_resources, with_agents
+from tests.support.engine.fakes import RecordingReporter
+from tests.support.engine.harness import EngineHarness, QueuedJob, make_resources, with_agents
 
 GITHUB_REQUEST = PlanRequest("v2", github=CommitRef("acme", "shop", "abc123", 7))
 PENDING = Pending({}, timedelta(minutes=1))

@@ -16,8 +16,8 @@ from foretell.report.document import encode_report, read_report
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
-from tests.fakes import FakeAgents, RecordingReporter
-from tests.integration.engine.harness import EngineHarness, make_resources
+from tests.support.engine.fakes import FakeAgents, RecordingReporter
+from tests.support.engine.harness import EngineHarness, make_resources
 from tests.support.waiting import TIMEOUT
 
 

@@ -11,8 +11,8 @@ from foretell.engine.store.rows import Step
 from foretell.errors import InvalidRequest, OutcomeUnknown, RateLimited, Unavailable
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest, PlanStatus
-from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.engine.harness import MINUTE, EngineHarness, run_concurrently
+from tests.support.engine.faulty_store import FaultyStore
+from tests.support.engine.harness import MINUTE, EngineHarness, run_concurrently
 
 COMMIT = CommitRef("acme", "shop", "abc", 7)
 REQUEST = PlanRequest("v2", github=COMMIT)

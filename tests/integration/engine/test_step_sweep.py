@@ -11,8 +11,8 @@ from foretell.model.plan import AgentId, PlanId, PlanReason, PlanStatus
 from foretell.model.result import Leftovers, Pending, Status
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, ScriptedAgent
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import (
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import (
     MINUTE,
     EngineHarness,
     make_policy,

@@ -15,8 +15,8 @@ from foretell.model.summary import Conclusion, choose_conclusion, choose_exit_co
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.testing.scripted import ScriptedAgent, make_result
-from tests.fakes import FakeAgents, ScriptedValidator
-from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.tools.downloads import make_opa
 
 DENIED = Verdict(

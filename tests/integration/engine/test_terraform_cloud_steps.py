@@ -12,8 +12,8 @@ from foretell.model.inventory import PlanSettings
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus
 from foretell.model.result import Status
 from foretell.model.verdict import Rule, Verdict
-from tests.fakes import FakeAgents, ScriptedValidator
-from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.services.terraform_cloud.state import Script
 from tests.support.terraform.cloud_harness import (
     ENVIRON,

@@ -23,10 +23,10 @@ from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.system.clock import SystemClock
 from foretell.testing.scripted import ScriptedAgent, make_result
-from tests.fakes import FakeAgents
 from tests.integration.engine.crashing_worker import SignalingReporter, run_worker
-from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.engine.harness import EngineHarness, make_policy, make_resources
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.faulty_store import FaultyStore
+from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.paths import ROOT
 from tests.support.waiting import TIMEOUT
 

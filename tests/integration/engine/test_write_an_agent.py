@@ -9,8 +9,8 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.result import Action, Done
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.live_server import read_code_block
 from tests.support.paths import ROOT
+from tests.support.server.live_server import read_code_block
 
 PAGE = ROOT / "docs" / "guides" / "python.md"
 KUSTOMIZE = """\

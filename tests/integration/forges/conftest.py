@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.integration.forges.harness import ReporterHarness, open_harness
+from tests.support.forges.reporter_harness import ReporterHarness, open_harness
 
 
 @pytest.fixture

@@ -12,14 +12,14 @@ from foretell.forges.github.reporter import ReporterOptions
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.model.result import Status
 from foretell.model.verdict import Denial
-from tests.integration.forges.harness import (
+from tests.support.forges.github_clients import SHA
+from tests.support.forges.reporter_harness import (
     DENIED,
     OTHER_SHA,
     ReporterHarness,
     make_target,
     supersede,
 )
-from tests.support.forges.github_clients import SHA
 from tests.support.paths import ROOT
 from tests.support.services.github import Fault
 

@@ -12,11 +12,11 @@ from foretell.forges.comment import make_marker
 from foretell.forges.github.reporter import ReporterOptions
 from foretell.model.plan import PlanReason, PlanRequest
 from foretell.model.result import Status
-from tests.contract.store.harness import StoreHarness
-from tests.integration.forges.harness import OTHER_SHA, ReporterHarness, make_target, supersede
 from tests.support.forges.github_clients import SHA
+from tests.support.forges.reporter_harness import OTHER_SHA, ReporterHarness, make_target, supersede
 from tests.support.services.github import Fault, Limits
 from tests.support.services.github.rate_limits import RateLimitCounter
+from tests.support.store_contract.harness import StoreHarness
 
 
 async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(

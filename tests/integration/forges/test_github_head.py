@@ -22,8 +22,8 @@ from foretell.model.result import Done, Outcome
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import EngineHarness, open_harness
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import EngineHarness, open_harness
 from tests.support.forges.github_clients import make_fake_github, open_client
 from tests.support.forges.github_events import MERGE_BASE, Pull
 from tests.support.services.github import FakeGithub, Fault

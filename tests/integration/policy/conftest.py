@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from foretell.server.store.postgres import open_store
-from tests.integration.policy.harness import PolicyHarness
+from tests.support.policy.harness import PolicyHarness
 from tests.support.tools.downloads import make_opa
 
 

@@ -11,7 +11,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.summary import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.verdict import Rule, Verdict
 from foretell.policy.validator import Validator
-from tests.integration.policy.harness import PolicyHarness, make_policy
+from tests.support.policy.harness import PolicyHarness, make_policy
 from tests.support.tools.downloads import make_opa
 
 CONFIG = {"kinds": {"case": {"manifest": False}}}

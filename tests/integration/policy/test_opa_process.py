@@ -8,7 +8,7 @@ import pytest
 from foretell.policy.opa import Opa
 from foretell.system.programs import Programs
 from foretell.system.settings import Settings
-from tests.support.opa_contract import ALWAYS_DENY, make_rule
+from tests.support.policy.opa_contract import ALWAYS_DENY, make_rule
 from tests.support.tools.downloads import make_opa
 
 

@@ -15,7 +15,7 @@ from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, ch
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment
 from foretell.system.http_server import serve_app
-from tests.integration.policy.harness import (
+from tests.support.policy.harness import (
     PolicyApi,
     PolicyHarness,
     make_policy,

@@ -15,7 +15,7 @@ from foretell.model.summary import PlanReport
 from foretell.system.http_server import serve_app
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.text.yaml import load_documents
-from tests.integration.policy.harness import PolicyApi, PolicyHarness, make_policy
+from tests.support.policy.harness import PolicyApi, PolicyHarness, make_policy
 
 SCOPE_OPTIONS = ["-w", "shop", "-d", "web"]
 RULE = """package finds

@@ -20,9 +20,9 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import FakeAgents
-from tests.integration.engine.harness import EngineHarness, open_harness
 from tests.support.canary import assert_absent
+from tests.support.engine.fakes import FakeAgents
+from tests.support.engine.harness import EngineHarness, open_harness
 from tests.support.kubernetes.manifests import config_map, deployment, secret, stream
 from tests.support.terraform.plan_samples import change, document
 from tests.support.tools.downloads import make_opa

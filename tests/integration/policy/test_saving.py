@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.model.inventory import PolicyRule
-from tests.integration.policy.harness import (
+from tests.support.policy.harness import (
     WORKSPACE,
     PolicyApi,
     PolicyHarness,

@@ -10,7 +10,7 @@ from foretell.model.inventory import PolicyRule
 from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
 from foretell.report.document import encode_report
 from foretell.report.markdown.comment import format_comment
-from tests.integration.policy.harness import KINDS, PolicyHarness, make_policy
+from tests.support.policy.harness import KINDS, PolicyHarness, make_policy
 
 RULE = """package main
 

@@ -9,7 +9,12 @@ import psycopg
 import pytest
 
 from foretell.engine.pull_request.notices import WAITING
-from tests.hosted_repository import WEB, HostedRepository, host_repository, make_config_map
+from tests.support.server.hosted_repository import (
+    WEB,
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
 
 FILES = {"app/theme.yaml": make_config_map("theme")}
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}

@@ -15,8 +15,8 @@ import pytest
 from foretell.system.http import HttpClient
 from tests.demo.examples import ExampleServer, serve_examples
 from tests.demo.rfc_rows import assert_argo_cd_example, list_rows
-from tests.live_server import read_code_block, read_example
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.live_server import read_code_block, read_example
 
 IAM = "/v1/workspaces/terraform-cloud/deployments/iam"
 

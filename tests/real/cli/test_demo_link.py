@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.e2e.program import open_installation
+from tests.support.server.installation import open_installation
 
 
 def test_the_link_opens_the_plan(real_program: Callable[[str], Path], cache_with_opa: Path) -> None:

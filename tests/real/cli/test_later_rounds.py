@@ -12,7 +12,6 @@ from foretell.errors import MachineFailure, Unavailable
 from foretell.gate.server import PullRequestSteps
 from foretell.kubernetes.agent import KubernetesAgent
 from foretell.model.context import DispatchContext
-from tests.database_dump import dump_database
 from tests.real.cli.test_assumptions import (
     APP,
     BUMP,
@@ -28,6 +27,7 @@ from tests.support.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_s
 from tests.support.forges.ci_jobs import Edits
 from tests.support.forges.git_server import serve_git
 from tests.support.kubernetes.gitops import CANARY, DEPLOYMENT, URL, manifest
+from tests.support.server.database import dump_database
 from tests.support.waiting import TIMEOUT
 
 BEHIND_A_GENERATOR = APP | application_set("apps/web/prod")

@@ -7,9 +7,9 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.e2e.program import FORETELL
 from tests.support.canary import assert_absent
 from tests.support.forges.gitea_server import REVIEWER, VISITOR, Gitea, GiteaJob
+from tests.support.server.installation import FORETELL
 from tests.support.terraform.stack_repository import (
     ENVIRONMENTS,
     NETWORK_MODULE,

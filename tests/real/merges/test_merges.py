@@ -19,7 +19,6 @@ from anyio.from_thread import start_blocking_portal
 
 from foretell.cli.app import run
 from foretell.system.http_server import serve_app
-from tests.e2e.program import FORETELL
 from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
@@ -28,6 +27,7 @@ from tests.support.forges.ci_jobs import (
     make_gitlab_variables,
     write_event,
 )
+from tests.support.server.installation import FORETELL
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import FakeGitlab
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository

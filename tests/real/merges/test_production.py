@@ -10,7 +10,6 @@ import pytest
 from foretell.errors import Forbidden
 from foretell.forges.gitea.ci import open_repository
 from foretell.system.settings import Settings
-from tests.e2e.program import FORETELL
 from tests.support.forges.gitea_server import (
     OWNER,
     REVIEWER,
@@ -19,6 +18,7 @@ from tests.support.forges.gitea_server import (
     GiteaJob,
     GiteaRepository,
 )
+from tests.support.server.installation import FORETELL
 
 WORKFLOW = """\
 on: {pull_request: {}, push: {branches: [main]}, issue_comment: {types: [created]}}

@@ -14,10 +14,10 @@ from foretell.operator.scope import decode_secret_data
 from foretell.server.api.approvals import ApprovalReader
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
-from tests.fleet import Fleet, open_fleet
 from tests.support.operator.admission_cases import plan
 from tests.support.operator.scenario import Scenario
 from tests.support.paths import ROOT
+from tests.support.server.fleet import Fleet, open_fleet
 from tests.support.terraform.harness import TerraformHarness, get_result
 
 

@@ -12,8 +12,8 @@ from foretell.cli.app import run
 from foretell.errors import InvalidRequest
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
-from tests.support.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 from tests.support.paths import ROOT
+from tests.support.policy.opa_contract import ALWAYS_DENY, OpaContract, make_rule
 from tests.support.tools.downloads import make_opa
 
 EXAMPLES = ROOT / "examples" / "policies"

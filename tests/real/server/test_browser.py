@@ -22,9 +22,16 @@ from foretell.terraform.html import render_terraform_file
 from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.diff.unified import diff_texts
-from tests.fleet import CLUSTERS, PULL_REQUEST, Fleet, get_page_path, make_results, open_fleet
-from tests.integration.server.api.harness import serve_locally
 from tests.support.operator import admission_cases
+from tests.support.server.api_harness import serve_locally
+from tests.support.server.fleet import (
+    CLUSTERS,
+    PULL_REQUEST,
+    Fleet,
+    get_page_path,
+    make_results,
+    open_fleet,
+)
 from tests.support.terraform import plan_samples
 
 TIMEOUT_MS = 60_000

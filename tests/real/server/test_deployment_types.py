@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from tests.hosted_repository import (
+from tests.support.server.hosted_repository import (
     NO_DELETES,
     WEB,
     HostedRepository,

@@ -6,14 +6,14 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.hosted_repository import (
+from tests.support.forges.github_events import Pull
+from tests.support.server.hosted_repository import (
     NO_DELETES,
     WEB,
     HostedRepository,
     host_repository,
     make_config_map,
 )
-from tests.support.forges.github_events import Pull
 
 FILES = {
     "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",

@@ -19,7 +19,7 @@ from foretell.system.programs import Programs
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
-from tests.live_server import read_code_block
+from tests.support.server.live_server import read_code_block
 from tests.support.waiting import TIMEOUT
 
 RULES = read_code_block("guides/monitoring.md", "groups:")

@@ -10,11 +10,11 @@ import yaml
 
 from tests.demo.examples import make_deployment
 from tests.demo.rfc_rows import assert_argo_cd_example
-from tests.hosted_repository import make_config_map
-from tests.live_server import read_example, run_server
 from tests.support.argocd.repository import application
 from tests.support.argocd.server import ArgoCd
 from tests.support.forges.ci_jobs import Branches
+from tests.support.server.hosted_repository import make_config_map
+from tests.support.server.live_server import read_example, run_server
 
 PAYMENT = "/v1/workspaces/platform/deployments/payment"
 DEPLOYMENT = make_deployment("payments", "payment-api", "payments:{{ .Values.tag }}")

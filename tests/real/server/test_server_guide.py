@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from tests.database_dump import dump_database
-from tests.live_server import LiveServer, read_code_block, run_server
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import SUBMODULE, Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.kubernetes.gitops import CANARY
+from tests.support.server.database import dump_database
+from tests.support.server.live_server import LiveServer, read_code_block, run_server
 
 GUIDE = "guides/server.md"
 INVENTORY = read_code_block(GUIDE, "jobAgents:")

@@ -7,9 +7,14 @@ from typing import Any
 
 from playwright.async_api import Page, async_playwright, expect
 
-from tests.e2e.program import make_inventory, open_installation, put_inventory, request_plan
 from tests.support.forges.gitea_server import OWNER, PASSWORD, VISITOR, Gitea
 from tests.support.processes import find_free_ports
+from tests.support.server.installation import (
+    make_inventory,
+    open_installation,
+    put_inventory,
+    request_plan,
+)
 
 TIMEOUT_MS = 60_000
 RULE = {"name": "freeze", "rego": 'package foretell\ndeny contains "frozen"'}

@@ -11,7 +11,7 @@ import pytest
 from foretell.engine.store.rows import Step
 from foretell.server.store.migrate import migrate
 from foretell.server.store.postgres import PostgresStore, open_store
-from tests.contract.store import QueueReader, StoreContract
+from tests.support.store_contract import QueueReader, StoreContract
 
 TEMPLATE = "foretell_server_template"
 SELECT_QUEUED_JOBS = """

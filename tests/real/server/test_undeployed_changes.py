@@ -6,17 +6,17 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.database_dump import dump_database
-from tests.hosted_repository import (
+from tests.support.canary import assert_absent
+from tests.support.forges.ci_jobs import SUBMODULE, Edits
+from tests.support.kubernetes.gitops import CANARY, manifest
+from tests.support.server.database import dump_database
+from tests.support.server.hosted_repository import (
     NO_DELETES,
     WEB,
     HostedRepository,
     host_repository,
     make_config_map,
 )
-from tests.support.canary import assert_absent
-from tests.support.forges.ci_jobs import SUBMODULE, Edits
-from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}

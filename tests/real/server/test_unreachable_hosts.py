@@ -5,8 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosted_repository import NO_DELETES, HostedRepository, host_repository, make_config_map
 from tests.support.kubernetes.gitops import manifest
+from tests.support.server.hosted_repository import (
+    NO_DELETES,
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
 
 CHART_HOST = "http://127.0.0.1:1"
 

@@ -13,7 +13,6 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.terraform.plan.hash import EMPTY_HASH
-from tests.e2e.program import FORETELL
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -22,6 +21,7 @@ from tests.support.forges.ci_jobs import (
 )
 from tests.support.operator.runner_pod import assert_no_secret
 from tests.support.paths import ROOT
+from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
 from tests.support.terraform.plan_samples import KEY, SECRET
 

@@ -19,7 +19,6 @@ from foretell.cli.app import run
 from foretell.system.http_server import serve_app
 from foretell.terraform.execution import approved
 from foretell.terraform.local import runs
-from tests.e2e.program import FORETELL
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -28,6 +27,7 @@ from tests.support.forges.ci_jobs import (
     read_component,
     write_event,
 )
+from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
 from tests.support.services.gitlab import FakeGitlab
 

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from foretell.report.markdown.next_steps import NEXT
-from tests.database_dump import dump_database
-from tests.live_server import LiveServer, run_server
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.database import dump_database
+from tests.support.server.live_server import LiveServer, run_server
 from tests.support.waiting import TIMEOUT
 
 PASSWORD = "git-canary-4f9Qx7Lm2"

@@ -21,9 +21,9 @@ from foretell.model.plan import (
 from foretell.model.result import Evidence, Kind, KindResult, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
-from tests.random_reports import RandomValues
 from tests.support.kubernetes.manifests import config_map, diff
-from tests.unit.report.golden_plans import SCENARIOS
+from tests.support.report.golden_plans import SCENARIOS
+from tests.support.report.random_reports import RandomValues
 
 
 def test_a_long_error_is_printed_once_with_its_targets(

@@ -11,7 +11,7 @@ from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.result import Outcome, Unsupported
-from tests.fakes import FakeAgents
+from tests.support.engine.fakes import FakeAgents
 
 _KEYS = ("chart", "size")
 

@@ -18,7 +18,7 @@ from foretell.model.plan import AgentId
 from foretell.model.result import Evidence, Status
 from foretell.model.rollup import InvocationState
 from foretell.text.paths import list_parents
-from tests.unit.report.golden_plans import (
+from tests.support.report.golden_plans import (
     CHANGED,
     UNCHANGED,
     Scenario,

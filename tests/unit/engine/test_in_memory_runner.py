@@ -35,7 +35,7 @@ from foretell.model.summary import choose_exit_code
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import CHANGED, ScriptedAgent
-from tests.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 
 SECOND = timedelta(seconds=1)
 POLICY = Policy("gate", "gate", "", (PolicyRule("rule", "package x"),))

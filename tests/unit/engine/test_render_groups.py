@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.render_groups import MAX_GROUP_SIZE, make_invoke_jobs
 from foretell.engine.store.rows import PlannedInvocation, PlannedTarget
 from foretell.model.context import AgentRef, DispatchContext, Side, Version
-from tests.integration.server.api.harness import PausableAgent, SingleAgentRegistry
+from tests.support.server.api_harness import PausableAgent, SingleAgentRegistry
 
 
 def list_group_sizes(value: str, count: int = 6, *, shares: bool = True) -> list[int]:

@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.inventory.load import parse_inventory
-from tests.fakes import FakeAgents
+from tests.support.engine.fakes import FakeAgents
 
 INVENTORY = """\
 jobAgents: [{name: one, type: github-actions}]

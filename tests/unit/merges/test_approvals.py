@@ -57,7 +57,7 @@ from foretell.terraform.plan.fingerprint import (
 )
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import Change
-from tests.unit.report.golden_plans import ARGO, Scenario, make_invocation, make_target
+from tests.support.report.golden_plans import ARGO, Scenario, make_invocation, make_target
 
 KEY = b"k" * 32
 SIGNER = RecordSigner(KEY, "acme/shop", 7)

@@ -18,7 +18,7 @@ from foretell.model.plan import TargetId
 from foretell.model.rollup import add_overrides, aggregate_targets
 from foretell.model.summary import describe_overrides, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
-from tests.random_reports import RandomValues
+from tests.support.report.random_reports import RandomValues
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 NAMES = st.lists(st.sampled_from(["kim", "Kim", " kim ", "lee", "ann"]), max_size=5)

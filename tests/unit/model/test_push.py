@@ -15,7 +15,7 @@ from foretell.model.summary import (
     compute_target_digests,
     update_commit_history,
 )
-from tests.random_reports import RandomValues
+from tests.support.report.random_reports import RandomValues
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40
 

@@ -22,8 +22,8 @@ from foretell.model.rollup import (
 from foretell.model.summary import suggest_selector, summarize
 from foretell.report.edits import group_edits, list_shared_changes
 from foretell.testing.scripted import make_result
-from tests.random_reports import RandomValues
-from tests.unit.report.golden_plans import CHANGED, make_target
+from tests.support.report.golden_plans import CHANGED, make_target
+from tests.support.report.random_reports import RandomValues
 
 flags = st.sampled_from([True, False, None])
 seeds = st.integers(0, 2**32)

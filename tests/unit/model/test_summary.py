@@ -49,7 +49,7 @@ from foretell.model.summary import (
 )
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldAction, FieldChange
-from tests.random_reports import HOSTILE_TEXTS, RandomValues
+from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 
 CATEGORIES = ("changed", "unchanged", "unknown", "errored", "unsupported", "computing")
 seeds = st.integers(0, 2**32)

@@ -21,8 +21,7 @@ from foretell.report.edits import group_edits
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
-from tests.random_reports import HOSTILE_TEXTS, RandomValues
-from tests.unit.report.golden_plans import (
+from tests.support.report.golden_plans import (
     CHANGED,
     UNCHANGED,
     Scenario,
@@ -33,6 +32,7 @@ from tests.unit.report.golden_plans import (
     make_target,
     update_image,
 )
+from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 from tests.unit.report.test_markdown import assert_well_formed
 
 UNAFFECTED = replace(UNCHANGED, evidence=Evidence(is_affected=False, changed_files=()))

@@ -23,7 +23,7 @@ from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.outline import Outline
 from foretell.report.terminal import print_report
-from tests.unit.report.golden_plans import (
+from tests.support.report.golden_plans import (
     CLOUD,
     Scenario,
     make_change,

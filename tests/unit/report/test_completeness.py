@@ -9,7 +9,7 @@ import pytest
 from foretell.kubernetes.diff.comparison import compare
 from foretell.model.commit import CommitReport
 from foretell.report.markdown.commit import format_commit_comment
-from tests.unit.report.golden_plans import Scenario, make_invocation, make_result, make_target
+from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target
 
 KINDS = ("Deployment", "Job", "Service", "ConfigMap", "Secret", "CustomResourceDefinition")
 

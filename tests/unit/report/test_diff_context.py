@@ -18,8 +18,8 @@ from foretell.model.result import Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from foretell.report.diff_context import find_results_to_fetch, with_context_lines
-from tests.random_reports import RandomValues
 from tests.support.apply_diff import apply_diff
+from tests.support.report.random_reports import RandomValues
 
 LINES = "".join(f"  k{number}: v\n" for number in range(40))
 BEFORE = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata:\n{LINES}"

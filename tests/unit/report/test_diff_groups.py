@@ -12,7 +12,7 @@ from foretell.model.summary import ResourceCounts, count_distinct_changes
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import group_edits
 from foretell.report.rows import list_table_rows
-from tests.unit.report.golden_plans import make_change, make_invocation, make_result, make_target
+from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 VALUES = "host: {}.example.com\nreplicas: {}\n"
 

@@ -17,7 +17,7 @@ from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document import DiffMode, encode, encode_report, read_report
-from tests.random_reports import RandomValues
+from tests.support.report.random_reports import RandomValues
 
 seeds = st.integers(0, 2**32)
 

@@ -12,7 +12,7 @@ from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.report.edits import Edit, describe_edits, group_edits
 from foretell.report.markdown.table import format_table_row
 from foretell.report.rows import EDIT_COLUMNS
-from tests.unit.report.golden_plans import make_change, make_invocation, make_result, make_target
+from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 IMAGE = ("spec:\n  image: web:1\n", "spec:\n  image: web:2\n")
 MEMORY = ("limits:\n  memory: 768Mi\n", "limits: {}\n")

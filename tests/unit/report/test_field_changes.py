@@ -13,7 +13,7 @@ from foretell.report.diff_groups import group_diffs
 from foretell.report.edits import Edit, count_images, group_edits
 from foretell.secrets.masking import Secrets
 from foretell.text.yaml import dump
-from tests.unit.report.golden_plans import make_invocation, make_result, make_target
+from tests.support.report.golden_plans import make_invocation, make_result, make_target
 
 
 def make_update(kind: str, old: Any, new: Any, namespace: str = "shop") -> ResourceChange:

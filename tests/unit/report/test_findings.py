@@ -33,7 +33,7 @@ from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.places import Places
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
-from tests.unit.report.golden_plans import Scenario, make_invocation, make_target
+from tests.support.report.golden_plans import Scenario, make_invocation, make_target
 
 FAILS = Finding(
     Severity.FAILS, "immutable-field", "Job/ns/seed", "spec", "Job/seed: `spec` is fixed"

@@ -21,7 +21,7 @@ from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.rows import make_change_rows
 from foretell.text.diff.unified import diff_texts
-from tests.unit.report.golden_plans import (
+from tests.support.report.golden_plans import (
     Scenario,
     make_change,
     make_invocation,

@@ -23,8 +23,8 @@ from foretell.report.outline import Outline
 from foretell.report.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
-from tests.random_reports import RandomValues
-from tests.unit.report.golden_plans import Scenario, make_invocation, make_result, make_target
+from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target
+from tests.support.report.random_reports import RandomValues
 
 ALLOWED_TAG = re.compile(
     r"/?(a|article|b|code|del|details|div|h1|h2|ins|li|mark|p|progress|section|small|span|summary"

@@ -41,7 +41,7 @@ from foretell.terraform.plan.plan_text import format_plan_text
 from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.diff.unified import diff_texts
-from tests.random_reports import HOSTILE_TEXTS, RandomValues
+from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 from tests.support.terraform.plan_samples import change, plan
 
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])

@@ -28,7 +28,7 @@ from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.table import format_target_table
 from foretell.report.rows import TARGET_COLUMNS
-from tests.unit.report.golden_plans import (
+from tests.support.report.golden_plans import (
     SCENARIOS,
     make_change,
     make_invocation,

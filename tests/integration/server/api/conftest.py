@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from foretell.server.store.postgres import PostgresStore, open_store
-from tests.integration.server.api.harness import ApiHarness, make_api_harness, run_worker
+from tests.support.server.api_harness import ApiHarness, make_api_harness, run_worker
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from foretell.server.api.app import create_bare_app
 from foretell.server.auth.tokens import Grant, create_token, ensure_first_token, hash_token
 from foretell.server.store.postgres import PostgresStore, PostgresTx, open_store
 from foretell.system.clock import SystemClock
-from tests.integration.server.api.harness import NO_WAIT, PLAN_PATH, ApiHarness
+from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness
 
 PUBLIC_PATHS = {"/healthz": 200, "/readyz": 200, "/v1/github/webhook": 404}
 """The status of each path without a token. The webhook is off because it has no secret."""

@@ -19,7 +19,7 @@ from foretell.model.summary import choose_exit_code
 from foretell.report.document import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from tests.integration.server.api.harness import (
+from tests.support.server.api_harness import (
     NO_WAIT,
     PLAN_PATH,
     UNCHANGED_LINE,

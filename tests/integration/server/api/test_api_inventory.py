@@ -8,7 +8,7 @@ import pytest
 from foretell.model.inventory import InventoryKind
 from foretell.server.api.items import MODELS, make_item_document
 from foretell.server.api.responses import InventoryChangesDocument, ItemDocument
-from tests.integration.server.api.harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
+from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
 
 SHOP = "/v1/workspaces/shop"
 WEB_ID = "a0000000-0000-4000-8000-000000000001"

@@ -25,7 +25,7 @@ from foretell.server.setup import open_backend, serve_api
 from foretell.server.store.postgres import PostgresStore
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
-from tests.integration.server.api.harness import (
+from tests.support.server.api_harness import (
     NO_WAIT,
     PLAN_PATH,
     ApiHarness,

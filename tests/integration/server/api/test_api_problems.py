@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from foretell.errors import Unavailable
 from foretell.server.api.responses import ProblemDocument
 from foretell.server.auth.dependencies import Authentication
-from tests.integration.server.api.harness import CANARY, NO_WAIT, PLAN_PATH, ApiHarness
+from tests.support.server.api_harness import CANARY, NO_WAIT, PLAN_PATH, ApiHarness
 
 DEEPLY_NESTED_BODY = b'{"tag":"v2","config":' + b'{"a":' * 70 + b"1" + b"}" * 70 + b"}"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from tests.integration.server.api.harness import ApiHarness, serve_locally
+from tests.support.server.api_harness import ApiHarness, serve_locally
 
 INVENTORY = "workspace: blog\nenvironments: [{name: production}]\n"
 

@@ -11,8 +11,8 @@ from foretell.inventory.selectors import Selectors
 from foretell.model.plan import PlanRequest
 from foretell.model.target import select_inventory_targets
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
-from tests.fakes import FakeAgents
-from tests.integration.server.api.harness import ApiHarness
+from tests.support.engine.fakes import FakeAgents
+from tests.support.server.api_harness import ApiHarness
 
 INVENTORY = """\
 environments: [{name: prod}]

@@ -15,7 +15,7 @@ from foretell.server.auth.oidc import Oidc
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.network import Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
-from tests.integration.server.api.harness import NO_WAIT, PLAN_PATH, ApiHarness
+from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness
 
 KEY = rsa.generate_private_key(65537, 2048)
 GRANT = OidcGrant(workspace="shop", audience="foretell", repository="acme/shop", ref="refs/pull/*")

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from foretell.cli.app import run
-from tests.integration.server.api.harness import ApiHarness, serve_locally
+from tests.support.server.api_harness import ApiHarness, serve_locally
 
 DEPLOYMENT_OPTIONS = ["-w", "shop", "-d", "web"]
 

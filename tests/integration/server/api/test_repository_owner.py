@@ -8,8 +8,8 @@ import pytest
 from foretell.engine.repository_deployments import RepositoryDeployments
 from foretell.inventory.selectors import Selectors
 from foretell.server.store.postgres import PostgresStore
-from tests.integration.server.api.harness import NO_WAIT, ApiHarness, make_api_harness
-from tests.integration.server.api.webhook_harness import make_deployment
+from tests.support.server.api_harness import NO_WAIT, ApiHarness, make_api_harness
+from tests.support.server.webhook_harness import make_deployment
 
 SHA = "1" * 40
 SHOP_PATH = "/v1/workspaces/shop/deployments/front/plan"

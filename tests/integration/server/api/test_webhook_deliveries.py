@@ -12,9 +12,9 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.server.api.webhook import MAX_BYTES
 from foretell.server.store.postgres import PostgresStore
-from tests.integration.server.api.harness import ApiHarness, make_api_harness
-from tests.integration.server.api.webhook_harness import WebhookHarness, make_webhook_harness
 from tests.support.forges.github_events import SECRET, WEBHOOK_PATH, Pull, send_event, sign
+from tests.support.server.api_harness import ApiHarness, make_api_harness
+from tests.support.server.webhook_harness import WebhookHarness, make_webhook_harness
 
 
 @pytest.fixture

@@ -18,13 +18,13 @@ from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, DeploymentId, PlanId, PlanRequest, ResourceId
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.server.store.postgres import PostgresStore
-from tests.integration.server.api.harness import run_worker
-from tests.integration.server.api.webhook_harness import (
+from tests.support.forges.github_events import Pull, make_sha
+from tests.support.server.api_harness import run_worker
+from tests.support.server.webhook_harness import (
     WebhookHarness,
     make_deployment,
     make_webhook_harness,
 )
-from tests.support.forges.github_events import Pull, make_sha
 from tests.support.waiting import TIMEOUT
 
 SECOND = timedelta(seconds=1)

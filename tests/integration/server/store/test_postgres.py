@@ -20,8 +20,8 @@ from foretell.model.result import Pending, Status
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.postgres import PostgresStore, open_store
-from tests.contract.store.harness import DONE, NOW, UNCHANGED, StoreHarness
-from tests.contract.store.watch import watch_without_polling
+from tests.support.store_contract.harness import DONE, NOW, UNCHANGED, StoreHarness
+from tests.support.store_contract.watch import watch_without_polling
 from tests.support.waiting import TIMEOUT
 
 texts = st.text(st.characters(codec=None), max_size=8)

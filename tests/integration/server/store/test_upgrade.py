@@ -15,7 +15,7 @@ from foretell.errors import InvalidRequest
 from foretell.server.store import migrations
 from foretell.server.store.migrate import migrate
 from foretell.server.store.queue import make_install_sql
-from tests.live_server import run_server
+from tests.support.server.live_server import run_server
 
 MIGRATIONS = Path(migrations.__file__).parent
 CHECKSUMS = Path(__file__).with_name("migrations.sha256")

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.fleet import Fleet, open_fleet
+from tests.support.server.fleet import Fleet, open_fleet
 
 
 @pytest.fixture

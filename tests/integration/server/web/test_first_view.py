@@ -7,7 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosted_repository import WEB, HostedRepository, host_repository, make_config_map
+from tests.support.server.hosted_repository import (
+    WEB,
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
 
 INVENTORY = {
     "jobAgents": [{"name": "files", "type": "manifests", "config": {"path": "app"}}],

@@ -9,7 +9,11 @@ import pytest
 
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
-from tests.hosted_repository import HostedRepository, host_repository, make_config_map
+from tests.support.server.hosted_repository import (
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
 
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 

@@ -18,10 +18,10 @@ from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.report.markdown.comment import format_comment
 from foretell.server.web import lists
 from foretell.server.web.render import render
-from tests.fleet import PULL_REQUEST, Fleet, get_page_path
-from tests.integration.engine.faulty_store import FaultyStore
-from tests.integration.server.api.harness import CANARY
 from tests.support.canary import assert_absent
+from tests.support.engine.faulty_store import FaultyStore
+from tests.support.server.api_harness import CANARY
+from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
 
 NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
 

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from foretell.model.roles import Role
 from foretell.server.auth.sessions import LOGIN_CODE_TTL, SESSION_TTL, create_login_code
 from foretell.server.auth.tokens import Grant, create_token
-from tests.fleet import SAME_ORIGIN, Fleet, get_page_path
+from tests.support.server.fleet import SAME_ORIGIN, Fleet, get_page_path
 
 
 async def add_token(fleet: Fleet, name: str, valid_for: timedelta = timedelta(days=9)) -> str:

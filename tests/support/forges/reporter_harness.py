@@ -37,9 +37,9 @@ from foretell.system.ids import new_id
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from foretell.text.diff.unified import diff_texts
-from tests.contract.store.harness import StoreHarness
 from tests.support.forges.github_clients import SHA, make_app_auth, make_fake_github, make_http
 from tests.support.services.github import FakeGithub
+from tests.support.store_contract.harness import StoreHarness
 
 KEY = b"k" * 32
 OTHER_SHA = "b" * 40

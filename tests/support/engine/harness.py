@@ -46,8 +46,8 @@ from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import ScriptedAgent
-from tests.database_dump import dump_database
-from tests.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.server.database import dump_database
 
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)

@@ -22,7 +22,7 @@ from foretell.model.inventory import (
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
     POLICY,

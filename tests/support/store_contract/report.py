@@ -7,7 +7,7 @@ from foretell.engine.store.reports import PublishedCheck, ReportLocation
 from foretell.model.inventory import Deployment
 from foretell.model.plan import DeploymentId
 from foretell.system.ids import new_id
-from tests.contract.store.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests
+from tests.support.store_contract.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests
 
 LEASE_TTL = timedelta(minutes=5)
 ZERO_TTL = timedelta(0)

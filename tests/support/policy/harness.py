@@ -48,7 +48,7 @@ from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import FakeAgents
+from tests.support.engine.fakes import FakeAgents
 
 WORKSPACE = Workspace(WorkspaceId("a1111111-0000-4000-8000-000000000000"), "shop", "Shop")
 LIMITS = PlanLimits(workspace_per_minute=10**6)

@@ -13,7 +13,7 @@ from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Pending, Status
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     DONE,
     MINUTE,
     NOW,

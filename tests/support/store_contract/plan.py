@@ -13,7 +13,7 @@ from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key
 from foretell.model.summary import PlannedCommit, PushChanges
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
     UNCHANGED,

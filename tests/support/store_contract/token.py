@@ -8,7 +8,7 @@ from foretell.engine.store.rows import Token
 from foretell.errors import Conflict
 from foretell.model.roles import Role
 from foretell.system.ids import new_id
-from tests.contract.store.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests
+from tests.support.store_contract.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests
 
 
 class TokenTests(StoreTests):

@@ -34,8 +34,8 @@ from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.server.store.postgres import PostgresStore, open_store
 from foretell.server.web.app import add_pages
 from foretell.testing.scripted import ScriptedAgent
-from tests.fakes import ScriptedValidator
-from tests.integration.server.api.harness import (
+from tests.support.engine.fakes import ScriptedValidator
+from tests.support.server.api_harness import (
     CANARY,
     ApiHarness,
     SingleAgentRegistry,

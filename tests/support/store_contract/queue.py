@@ -6,7 +6,7 @@ import pytest
 
 from foretell.engine.store.rows import Job, Step
 from foretell.model.plan import PlanReason
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
     UNCHANGED,

@@ -7,7 +7,7 @@ from foretell.model.override import Override, OverrideRequirement, PlanOverride
 from foretell.model.plan import Plan
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
     UNCHANGED,

@@ -34,7 +34,7 @@ from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.nested import FieldPath
-from tests.random_reports import HOSTILE_TEXTS
+from tests.support.report.random_reports import HOSTILE_TEXTS
 
 ARGO = AgentRef(AgentId("argo"), "argo-production", "argo-cd")
 CLOUD = AgentRef(AgentId("cloud"), "cloud", "terraform-cloud")

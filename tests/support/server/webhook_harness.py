@@ -16,8 +16,8 @@ from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import PullRequestFilters, make_pr_key
 from foretell.server.store.postgres import PostgresStore
-from tests.integration.server.api.harness import ApiHarness, make_api_harness
 from tests.support.forges.github_events import SECRET, FakeForge, Pull, send_event
+from tests.support.server.api_harness import ApiHarness, make_api_harness
 
 NO_DEBOUNCE = timedelta(0)
 

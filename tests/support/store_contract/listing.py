@@ -11,7 +11,7 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import summarize
 from foretell.model.target import Target
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     CHANGE,
     DONE,
     MANIFEST,

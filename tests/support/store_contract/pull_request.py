@@ -15,7 +15,7 @@ from foretell.model.pull_request import (
     PullRequestEvent,
 )
 from foretell.system.ids import new_id
-from tests.contract.store.harness import (
+from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
     UNUSUAL_TEXT,

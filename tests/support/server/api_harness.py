@@ -43,7 +43,7 @@ from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.text.diff.unified import diff_texts
-from tests.fakes import ScriptedValidator
+from tests.support.engine.fakes import ScriptedValidator
 from tests.support.waiting import TIMEOUT
 
 UNCHANGED_LINE = "port: 80\n"

@@ -11,10 +11,10 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.live_server import LiveServer, run_server
 from tests.support.forges.ci_jobs import Branches, Edits
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.live_server import LiveServer, run_server
 from tests.support.services.github.models import Check
 from tests.support.waiting import TIMEOUT
 
