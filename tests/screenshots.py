@@ -21,11 +21,11 @@ from playwright.async_api import Page, async_playwright
 
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import run_git, write_files
 from tests.support.paths import ROOT
 from tests.support.server.api_harness import serve_locally
 from tests.support.server.fleet import PULL_REQUEST, Fleet, open_fleet
-from tests.support.terraform.cloud_harness import commit, git
+from tests.support.terraform.cloud_harness import commit
 
 ASSETS = ROOT / "docs" / "assets"
 WEB = """
@@ -138,7 +138,7 @@ def plan_fleet(folder: Path) -> str:
         "overlays/edge/kustomization.yaml": overlay + yaml.safe_dump({"patches": [relabel]}),
         "overlays/staging/kustomization.yaml": overlay + yaml.safe_dump({"patches": [patch]}),
     }
-    git(folder, "init")
+    run_git(folder, "init")
     write_files(folder, files)
     base = commit(folder)
     write_files(folder, edits)

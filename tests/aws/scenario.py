@@ -20,7 +20,7 @@ from tests.aws.providers import format_requirements, install_providers
 from tests.real.conftest import find_real_program, gitea, real_program
 from tests.real.merges.test_gitea import WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, Gitea
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import write_files
 from tests.support.terraform.plan_text import list_missing
 
 __all__ = ["find_real_program", "gitea", "real_program"]

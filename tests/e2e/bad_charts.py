@@ -1,8 +1,9 @@
 """A repository of broken charts, and an inventory with one target for each."""
 
-import subprocess
 from pathlib import Path
 from typing import Any
+
+from tests.support.git import commit_files
 
 CANARY = "c4n4ry-s3cr3t-value"
 CANARY_VARIABLE = "SHOP_DATABASE_PASSWORD"
@@ -26,12 +27,7 @@ def write_charts(repository: Path) -> None:
         folder.mkdir(parents=True)
         (folder / "all.yaml").write_text(template)
         (folder.parent / "Chart.yaml").write_text(f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n")
-    for command in (
-        ["init", "--quiet"],
-        ["add", "."],
-        ["-c", "user.name=T", "-c", "user.email=t@t", "commit", "--quiet", "-m", "charts"],
-    ):
-        subprocess.run(["git", *command], cwd=repository, check=True)
+    commit_files(repository)
 
 
 def make_agents(repository: Path) -> dict[str, dict[str, Any]]:

@@ -1,15 +1,14 @@
 """Other users of the machine can't read what Foretell writes."""
 
 import os
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support.git import commit_files
 from tests.support.server.installation import Installation
 
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 INVENTORY = """
 jobAgents:
   - {name: runner, type: test-runner, config: {}}
@@ -38,11 +37,8 @@ def list_exposed_paths(folder: Path) -> list[Path]:
 
 def test_the_cache_of_a_local_plan_is_private(installation: Installation, tmp_path: Path) -> None:
     repository, cache = tmp_path / "shop", tmp_path / "cache"
-    repository.mkdir()
     cache.mkdir()
-    (repository / "inventory.yaml").write_text(INVENTORY)
-    for command in (("init", "-q"), ("add", "."), ("commit", "-q", "-m", "x")):
-        subprocess.run([*GIT, *command], cwd=repository, check=True)
+    commit_files(repository, {"inventory.yaml": INVENTORY})
     inventory = str(repository / "inventory.yaml")
     process = installation.run(
         *("plan", "--local", "-f", inventory, "--base", "HEAD"), FORETELL_CACHE_DIR=str(cache)

@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -11,6 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from tests.support.git import commit_files
 from tests.support.server.installation import (
     Installation,
     follow_plan,
@@ -105,9 +105,7 @@ def test_sigterm_stops_a_local_plan_permanently(
     """Pipelines cancel jobs with SIGTERM. The plan must not continue, now or in the next run."""
     monkeypatch.chdir(tmp_path)
     installation.data_folder.chmod(0o711)  # the database's account needs access
-    author = ("-c", "user.name=t", "-c", "user.email=t@example.test")
-    for command in (["init", "--quiet"], ["commit", "--quiet", "--allow-empty", "-m", "first"]):
-        subprocess.run(["git", *author, *command], check=True)
+    commit_files(tmp_path)
     inventory = make_inventory()
     inventory["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
     Path("inventory.yaml").write_text(json.dumps(inventory))

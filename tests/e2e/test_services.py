@@ -12,10 +12,9 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.support.git import commit_files
 from tests.support.paths import ROOT
 from tests.support.server.installation import Installation
-
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
 TERRAFORM_CLOUD = """
 jobAgents:
@@ -83,8 +82,7 @@ def repository(installation: Installation, tmp_path: Path, monkeypatch: pytest.M
     # The database runs as another account if root runs the tests.
     installation.data_folder.chmod(0o711)
     Path("main.tf").write_text('resource "terraform_data" "web" {}\n')
-    for command in (["init", "--quiet"], ["add", "--all"], ["commit", "--quiet", "-m", "first"]):
-        subprocess.run([*GIT, *command], check=True)
+    commit_files(tmp_path)
     return tmp_path
 
 

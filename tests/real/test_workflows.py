@@ -14,10 +14,10 @@ from tests.support.forges.act import Runner
 from tests.support.forges.ci_jobs import read_component
 from tests.support.forges.workflows import (
     ACTION_NAME,
-    PROJECT,
     list_documented_workflows,
     read_documented_workflow,
 )
+from tests.support.paths import ROOT
 
 WORKFLOW = read_documented_workflow("Terraform")
 WORKFLOWS = list_documented_workflows()
@@ -52,13 +52,13 @@ def test_actionlint_accepts_all_workflows(
     real_program: Callable[[str], Path], tmp_path: Path
 ) -> None:
     # As a local action, its inputs and outputs are checked too.
-    (tmp_path / "action.yml").symlink_to(PROJECT / "action.yml")
+    (tmp_path / "action.yml").symlink_to(ROOT / "action.yml")
     (tmp_path / ".git").mkdir()
     folder = tmp_path / ".github/workflows"
     folder.mkdir(parents=True)
     for name, text in WORKFLOWS.items():
         (folder / f"{name}.yml").write_text(re.sub(rf"\S*{ACTION_NAME}", "./", text))
-    for workflow in PROJECT.glob(".github/workflows/*.yml"):
+    for workflow in ROOT.glob(".github/workflows/*.yml"):
         (folder / workflow.name).write_text(workflow.read_text())
     process = subprocess.run([real_program("actionlint")], cwd=tmp_path, capture_output=True)
     assert process.returncode == 0, (process.stdout + process.stderr).decode()
@@ -70,8 +70,8 @@ def test_zizmor_accepts_all_workflows(real_program: Callable[[str], Path], tmp_p
         (tmp_path / f"{name}.yml").write_text(pinned)
     files = [
         *tmp_path.glob("*.yml"),
-        PROJECT / "action.yml",
-        *PROJECT.glob(".github/workflows/*.yml"),
+        ROOT / "action.yml",
+        *ROOT.glob(".github/workflows/*.yml"),
     ]
     process = subprocess.run(
         [real_program("zizmor"), "--offline", "--strict-collection", *files], capture_output=True
@@ -187,7 +187,7 @@ def test_the_component_runs_the_jobs_of_each_pipeline(
 
 
 def test_the_projects_own_actions_are_pinned_by_commit() -> None:
-    files = [PROJECT / "action.yml", *PROJECT.glob(".github/workflows/*.yml")]
+    files = [ROOT / "action.yml", *ROOT.glob(".github/workflows/*.yml")]
     actions = [name for file in files for name in re.findall(r"uses: (\w.*)", file.read_text())]
     assert len(actions) > 10
     assert [name for name in actions if not re.search(r"@[0-9a-f]{40} # v\d", name)] == []

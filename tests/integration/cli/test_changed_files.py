@@ -8,8 +8,8 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from tests.integration.system.test_git_changes import run_git
 from tests.support.forges.ci_jobs import Branches
+from tests.support.git import run_git
 
 SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: %s}\n"
 FILES = {

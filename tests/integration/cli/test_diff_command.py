@@ -5,7 +5,6 @@ import io
 import json
 import os
 import re
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.cli.diff import sources
+from tests.support.git import commit_files, run_git
 
 OUTPUTS = ("table", "unified", "side-by-side", "markdown", "html", "json")
 
@@ -156,30 +156,14 @@ def test_objects_without_a_namespace_get_the_given_one(command: DiffCommand, wri
 # Revisions
 
 
-def git(folder: Path, *arguments: str) -> str:
-    identity = ("-c", "user.name=a", "-c", "user.email=a@example.invalid")
-    return subprocess.run(
-        ["git", *identity, *arguments], cwd=folder, check=True, capture_output=True, text=True
-    ).stdout.strip()
-
-
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     """Create two commits. `first` has one ConfigMap in app/, HEAD has another value and a second
     folder.
     """
     folder = tmp_path / "repository"
-    (folder / "app").mkdir(parents=True)
-    git(folder, "init", "-q")
-    (folder / "app/c.yaml").write_text(CONFIG % 1)
-    git(folder, "add", ".")
-    git(folder, "commit", "-qm", "one")
-    git(folder, "tag", "first")
-    (folder / "app/c.yaml").write_text(CONFIG % 2)
-    (folder / "late").mkdir()
-    (folder / "late/d.yaml").write_text(DEPLOYMENT % (1, 1))
-    git(folder, "add", ".")
-    git(folder, "commit", "-qm", "two")
+    commit_files(folder, {"app/c.yaml": CONFIG % 1}, tag="first")
+    commit_files(folder, {"app/c.yaml": CONFIG % 2, "late/d.yaml": DEPLOYMENT % (1, 1)})
     return folder
 
 
@@ -196,8 +180,8 @@ def test_without_a_head_the_working_tree_is_read(command: DiffCommand, repositor
 
 
 def test_a_base_with_newer_commits_is_a_warning(command: DiffCommand, repository: Path) -> None:
-    git(repository, "checkout", "-q", "-b", "topic", "first")
-    git(repository, "checkout", "-q", "-b", "trunk", "-")
+    run_git(repository, "checkout", "-q", "-b", "topic", "first")
+    run_git(repository, "checkout", "-q", "-b", "trunk", "-")
     (warning,) = command.json("--base", "trunk", "--head", "topic", repository / "app")["warnings"]
     assert warning.startswith("trunk has newer commits that are not in topic")
 
@@ -245,8 +229,8 @@ def test_a_link_out_of_the_repository_is_refused(
 ) -> None:
     outside = write("outside.yaml", CONFIG % "s3cr3t")
     (repository / "app/link.yaml").symlink_to(outside)
-    git(repository, "add", ".")
-    git(repository, "commit", "-qm", "link")
+    run_git(repository, "add", ".")
+    run_git(repository, "commit", "-qm", "link")
     message = command.expect_error("--base", "first", "--head", "HEAD", repository / "app")
     assert "'app/link.yaml' leads outside the repository" in message
 
@@ -255,8 +239,8 @@ def test_the_error_for_a_broken_file_has_no_checkout_path(
     command: DiffCommand, repository: Path, tmp_path: Path
 ) -> None:
     (repository / "app/bad.yaml").write_text("a: b: c")
-    git(repository, "add", ".")
-    git(repository, "commit", "-qm", "bad")
+    run_git(repository, "add", ".")
+    run_git(repository, "commit", "-qm", "bad")
     message = command.expect_error("--base", "first", "--head", "HEAD", repository / "app")
     assert "document 1 of app/bad.yaml at HEAD, line 1" in message
     assert "cache" not in message

@@ -16,8 +16,8 @@ from foretell.kubernetes.findings.collect import collect_findings
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import make_commit_check
 from foretell.system.tree import WORKTREE
-from tests.integration.system.test_git_changes import run_git
 from tests.support.forges.ci_jobs import Branches
+from tests.support.git import run_git
 from tests.support.kubernetes.gitops import URL, manifest
 
 INVENTORY = f"""

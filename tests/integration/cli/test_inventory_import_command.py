@@ -11,7 +11,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.inventory.load import load_inventory
-from tests.integration.cli.test_local_sides import commit, git, write
+from tests.support.git import commit_files, run_git, write_files
 
 TOKEN = "canary-4e1b-token"
 REPOSITORY = "https://git.example.com/shop/platform"
@@ -91,11 +91,11 @@ def test_the_result_is_a_valid_inventory_without_the_token(server: str, tmp_path
 def test_a_clone_of_the_repository_adds_bases_to_the_files_that_a_deployment_reads(
     server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, origin: str, expected: list[str]
 ) -> None:
-    write(tmp_path / "plain" / "kustomization.yaml", "resources: [../base]\n")
-    write(tmp_path / "base" / "kustomization.yaml", "resources: []\n")
-    git(tmp_path, "init", "--quiet")
-    git(tmp_path, "remote", "add", "origin", origin)
-    commit(tmp_path)
+    write_files(tmp_path, {"plain/kustomization.yaml": "resources: [../base]\n"})
+    write_files(tmp_path, {"base/kustomization.yaml": "resources: []\n"})
+    run_git(tmp_path, "init", "--quiet")
+    run_git(tmp_path, "remote", "add", "origin", origin)
+    commit_files(tmp_path)
     monkeypatch.chdir(tmp_path)
     assert run_import(server, "-f", "inventory.yaml") == 0
     _, plain = load_inventory([tmp_path / "inventory.yaml"]).inventory.deployments

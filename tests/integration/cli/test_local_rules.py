@@ -1,12 +1,12 @@
 """`foretell plan --local` evaluates the rules of the revision that it compares with."""
 
-import subprocess
 from pathlib import Path
 
 import pytest
 import structlog
 
 from foretell.cli.app import run
+from tests.support.git import commit_files
 
 INVENTORY = """\
 workspace: shop
@@ -29,10 +29,7 @@ policies:
 
 
 def commit(folder: Path, text: str) -> None:
-    (folder / "inventory.yaml").write_text(text)
-    author = ("-c", "user.name=Tester", "-c", "user.email=tester@example.com")
-    for arguments in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "inventory"]):
-        subprocess.run(["git", *arguments], cwd=folder, check=True)
+    commit_files(folder, {"inventory.yaml": text})
 
 
 def test_a_local_plan_uses_the_rules_of_both_revisions(

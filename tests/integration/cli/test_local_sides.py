@@ -12,6 +12,7 @@ from foretell.gate.change import PlannedChange
 from foretell.gate.local import read_local_change
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
+from tests.support.git import commit_files, run_git, write_files
 
 INVENTORY = """\
 jobAgents: [{name: helm, type: helm, config: {chart: charts/web}}]
@@ -26,25 +27,10 @@ CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\n"
 def repository(tmp_path: Path) -> Path:
     """Create a repository with a chart in its first commit and no inventory yet."""
     folder = tmp_path / "shop"
-    write(folder / "charts" / "web" / "Chart.yaml", "name: web\n")
-    git(folder, "init", "--quiet")
-    commit(folder)
+    write_files(folder, {"charts/web/Chart.yaml": "name: web\n"})
+    run_git(folder, "init", "--quiet")
+    commit_files(folder)
     return folder
-
-
-def write(path: Path, text: str) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text)
-
-
-def git(folder: Path, *arguments: str) -> None:
-    subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True)
-
-
-def commit(folder: Path) -> None:
-    git(folder, "add", ".")
-    author = ("-c", "user.name=Tester", "-c", "user.email=tester@example.com")
-    git(folder, *author, "commit", "--quiet", "--message=next")
 
 
 async def load_sides(
@@ -60,7 +46,7 @@ async def load_sides(
 async def test_the_first_inventory_also_describes_the_base(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write(repository / "inventory.yaml", INVENTORY)
+    write_files(repository, {"inventory.yaml": INVENTORY})
     sides = await load_sides(repository)
     assert sides.all_inputs[0].base == sides.all_inputs[0].inventory
     assert sides.base.revision != sides.head.revision
@@ -68,16 +54,16 @@ async def test_the_first_inventory_also_describes_the_base(
 
 
 async def test_a_deployment_whose_files_are_only_in_the_head_is_new(repository: Path) -> None:
-    write(repository / "charts" / "api" / "Chart.yaml", "name: api\n")
+    write_files(repository, {"charts/api/Chart.yaml": "name: api\n"})
     deployments = "[{name: Web}, {name: Api, jobAgentConfig: {chart: charts/api}}]"
-    write(repository / "inventory.yaml", INVENTORY.replace("[{name: Web}]", deployments))
+    write_files(repository, {"inventory.yaml": INVENTORY.replace("[{name: Web}]", deployments)})
     assert list_slugs(await load_sides(repository)) == (["web"], ["api", "web"])
 
 
 async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
-    write(repository / "inventory.yaml", INVENTORY)
-    commit(repository)
-    write(repository / "inventory.yaml", INVENTORY.replace("production", "staging"))
+    write_files(repository, {"inventory.yaml": INVENTORY})
+    commit_files(repository)
+    write_files(repository, {"inventory.yaml": INVENTORY.replace("production", "staging")})
     (inputs,) = (await load_sides(repository)).all_inputs
     assert inputs.base
     assert inputs.base.environments[0].name == "production"
@@ -85,7 +71,7 @@ async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
 
 
 async def test_an_invalid_config_is_an_error_with_its_line(repository: Path) -> None:
-    write(repository / "inventory.yaml", INVENTORY.replace("chart:", "chrt:"))
+    write_files(repository, {"inventory.yaml": INVENTORY.replace("chart:", "chrt:")})
     with pytest.raises(InvalidRequest, match=r"at WORKTREE: .*\n  inventory.yaml:1: .*chrt"):
         await load_sides(repository)
 
@@ -97,7 +83,7 @@ async def test_a_warning_names_the_file_in_the_repository(
     text = INVENTORY.replace(
         "[{name: production}]", f"\n  - name: production\n{unused_environment}"
     )
-    write(repository / "inventory.yaml", text)
+    write_files(repository, {"inventory.yaml": text})
     await load_sides(repository)
     assert "warning: inventory.yaml:4: environments[1]: no deployment" in capsys.readouterr().err
 
@@ -108,16 +94,16 @@ async def test_a_missing_inventory_names_the_option(repository: Path) -> None:
 
 
 async def test_a_repository_without_a_commit_is_an_error(tmp_path: Path) -> None:
-    write(tmp_path / "new" / "inventory.yaml", INVENTORY)
-    git(tmp_path / "new", "init", "--quiet")
+    write_files(tmp_path, {"new/inventory.yaml": INVENTORY})
+    run_git(tmp_path / "new", "init", "--quiet")
     with pytest.raises(AgentRejected, match="no commits yet"):
         await load_sides(tmp_path / "new")
 
 
 async def test_a_tag_is_shown_by_its_name(repository: Path) -> None:
-    write(repository / "inventory.yaml", INVENTORY)
-    commit(repository)
-    git(repository, "tag", "v1.4.0")
+    write_files(repository, {"inventory.yaml": INVENTORY})
+    commit_files(repository)
+    run_git(repository, "tag", "v1.4.0")
     sides = await load_sides(repository, base="v1.4.0")
     assert (sides.base.revision, sides.head.revision) == ("v1.4.0", "")
     base = (await load_sides(repository)).base
@@ -128,9 +114,9 @@ async def test_a_note_says_which_version_of_a_changed_policy_is_used(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     policy = "policies: [{name: guard, selector: SELECTOR}]\n"
-    write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'true'"))
-    commit(repository)
-    write(repository / "inventory.yaml", INVENTORY + policy.replace("SELECTOR", "'false'"))
+    write_files(repository, {"inventory.yaml": INVENTORY + policy.replace("SELECTOR", "'true'")})
+    commit_files(repository)
+    write_files(repository, {"inventory.yaml": INVENTORY + policy.replace("SELECTOR", "'false'")})
     await load_sides(repository)
     assert "policy guard changed: using the version at HEAD" in capsys.readouterr().err
 
@@ -142,10 +128,10 @@ async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: 
             for name, rego in rego_by_name.items()
         ]
         policy = {"name": "guard", "selector": selector, "rules": rules}
-        write(repository / "inventory.yaml", f"{INVENTORY}policies: [{policy}]\n")
+        write_files(repository, {"inventory.yaml": f"{INVENTORY}policies: [{policy}]\n"})
 
     write_policy("true", edited="package base", removed="package base")
-    commit(repository)
+    commit_files(repository)
     write_policy("false", edited="package head", added="package head")
     (policy,) = (await load_sides(repository)).policies
     assert policy.selector == "true"
@@ -159,15 +145,15 @@ async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: 
 async def test_a_warning_says_that_the_base_has_new_commits(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write(repository / "inventory.yaml", INVENTORY)
-    commit(repository)
-    git(repository, "branch", "trunk")
+    write_files(repository, {"inventory.yaml": INVENTORY})
+    commit_files(repository)
+    run_git(repository, "branch", "trunk")
     await load_sides(repository, base="trunk")
     assert "has newer commits" not in capsys.readouterr().err
-    git(repository, "checkout", "--quiet", "trunk")
-    write(repository / "charts" / "web" / "values.yaml", "replicas: 2\n")
-    commit(repository)
-    git(repository, "checkout", "--quiet", "-")
+    run_git(repository, "checkout", "--quiet", "trunk")
+    write_files(repository, {"charts/web/values.yaml": "replicas: 2\n"})
+    commit_files(repository)
+    run_git(repository, "checkout", "--quiet", "-")
     await load_sides(repository, base="trunk")
     assert "warning: trunk has newer commits that are not in HEAD" in capsys.readouterr().err
 
@@ -189,32 +175,32 @@ def list_slugs(sides: PlannedChange) -> tuple[list[str], ...]:
 
 
 def add_chart(repository: Path, name: str) -> None:
-    write(repository / "charts" / name / "Chart.yaml", f"name: {name}\n")
-    commit(repository)
+    write_files(repository, {f"charts/{name}/Chart.yaml": f"name: {name}\n"})
+    commit_files(repository)
 
 
 @pytest.mark.parametrize(("default", "is_clone"), [("main", False), ("trunk", True)])
 async def test_the_default_base_is_the_merge_base_with_the_default_branch(
     repository: Path, default: str, is_clone: bool
 ) -> None:
-    git(repository, "branch", "--move", default)
+    run_git(repository, "branch", "--move", default)
     add_chart(repository, "later")
     if is_clone:
-        git(repository, "clone", "--quiet", ".", "../clone")
+        run_git(repository, "clone", "--quiet", ".", "../clone")
         repository = repository.with_name("clone")
-    git(repository, "checkout", "--quiet", "-b", "feature", "HEAD^")
+    run_git(repository, "checkout", "--quiet", "-b", "feature", "HEAD^")
     add_chart(repository, "api")
     assert list_slugs(await discover_sides(repository / "charts")) == (["web"], ["api", "web"])
 
 
 async def test_the_inventory_names_the_default_branch_if_git_cannot(repository: Path) -> None:
-    git(repository, "branch", "--move", "trunk")
+    run_git(repository, "branch", "--move", "trunk")
     assert list_slugs(await discover_sides(repository)) == (["web"], ["web"])
-    git(repository, "checkout", "--quiet", "-b", "feature")
+    run_git(repository, "checkout", "--quiet", "-b", "feature")
     add_chart(repository, "api")
     with pytest.raises(InvalidRequest, match=r"cannot find the default branch.*--base"):
         await discover_sides(repository)
-    write(repository / "inventory.yaml", "discovery: {branch: trunk}")
+    write_files(repository, {"inventory.yaml": "discovery: {branch: trunk}"})
     assert list_slugs(await discover_sides(repository)) == (["web"], ["api", "web"])
 
 
@@ -223,13 +209,13 @@ def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
     repository: Path, options: list[str]
 ) -> None:
     inventory = INVENTORY.replace("helm, config: {chart: charts/", "manifests, config: {path: ")
-    write(repository / "inventory.yaml", inventory)
-    write(repository / "web" / "map.yaml", CONFIG_MAP)
-    git(repository, "branch", "--move", "main")
-    commit(repository)
-    git(repository, "checkout", "--quiet", "-b", "feature")
-    write(repository / "web" / "map.yaml", CONFIG_MAP + "data: {color: blue}\n")
-    commit(repository)
+    write_files(repository, {"inventory.yaml": inventory})
+    write_files(repository, {"web/map.yaml": CONFIG_MAP})
+    run_git(repository, "branch", "--move", "main")
+    commit_files(repository)
+    run_git(repository, "checkout", "--quiet", "-b", "feature")
+    write_files(repository, {"web/map.yaml": CONFIG_MAP + "data: {color: blue}\n"})
+    commit_files(repository)
 
     command = [f"{Path(sys.executable).parent}/foretell", "plan", "--no-validate", *options]
     process = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=True)
@@ -238,40 +224,40 @@ def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
 
 
 async def test_a_clone_without_the_merge_base_or_without_commits_says_so(repository: Path) -> None:
-    git(repository, "branch", "--move", "main")
-    git(repository, "checkout", "--quiet", "-b", "feature")
+    run_git(repository, "branch", "--move", "main")
+    run_git(repository, "checkout", "--quiet", "-b", "feature")
     add_chart(repository, "api")
-    git(repository, "checkout", "--quiet", "main")
+    run_git(repository, "checkout", "--quiet", "main")
     options = ("--quiet", "--depth=1", "--no-single-branch", "--branch=feature")
-    git(repository, "clone", *options, repository.as_uri(), "../clone")
+    run_git(repository, "clone", *options, repository.as_uri(), "../clone")
     with pytest.raises(InvalidRequest, match="git fetch --unshallow"):
         await discover_sides(repository.with_name("clone"))
-    git(repository, "init", "--quiet", "../new")
+    run_git(repository, "init", "--quiet", "../new")
     with pytest.raises(AgentRejected, match="no commits yet"):
         await discover_sides(repository.with_name("new"))
 
 
 @pytest.mark.parametrize("head", ["HEAD", WORKTREE])
 async def test_an_inventory_that_git_ignores_is_used(repository: Path, head: str) -> None:
-    write(repository / ".gitignore", "inventory.yaml")
-    commit(repository)
-    write(repository / "inventory.yaml", INVENTORY.replace("Web", "Shop"))
+    write_files(repository, {".gitignore": "inventory.yaml"})
+    commit_files(repository)
+    write_files(repository, {"inventory.yaml": INVENTORY.replace("Web", "Shop")})
     assert list_slugs(await load_sides(repository, base="HEAD^", head=head)) == (["shop"], ["shop"])
 
 
 async def test_new_settings_apply_until_they_are_committed(repository: Path) -> None:
-    write(repository / "inventory.yaml", "discovery:")
-    commit(repository)
-    write(repository / "inventory.yaml", "discovery: {exclude: [charts]}")
+    write_files(repository, {"inventory.yaml": "discovery:"})
+    commit_files(repository)
+    write_files(repository, {"inventory.yaml": "discovery: {exclude: [charts]}"})
     assert list_slugs(await discover_sides(repository, "HEAD")) == ([], [])
-    commit(repository)
+    commit_files(repository)
     assert list_slugs(await discover_sides(repository, "HEAD^")) == (["web"], ["web"])
 
 
 async def test_deleting_or_shadowing_the_inventory_keeps_its_policies(repository: Path) -> None:
-    write(repository / "inventory.yaml", "policies: [{name: guard}]")
-    commit(repository)
+    write_files(repository, {"inventory.yaml": "policies: [{name: guard}]"})
+    commit_files(repository)
     (repository / "inventory.yaml").unlink()
-    write(repository / "charts" / "inventory.yaml", "discovery:")
+    write_files(repository, {"charts/inventory.yaml": "discovery:"})
     sides = await discover_sides(repository / "charts", "HEAD")
     assert [policy.name for policy in sides.policies] == ["guard"]

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 import tempfile
 from collections.abc import Iterator
 from itertools import pairwise
@@ -15,6 +14,7 @@ import structlog
 
 from foretell.cli.app import run
 from foretell.kubernetes.argocd.server.discovery import MAX_DEPTH
+from tests.support.git import run_git
 from tests.support.paths import ROOT
 from tests.support.services.argocd import (
     Chart,
@@ -27,7 +27,6 @@ from tests.support.services.argocd import (
 from tests.support.services.argocd.application_set import generate_applications
 
 URL = "https://github.com/shop/platform.git"
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 PERMISSIONS = ROOT / "docs/guides/argo-cd-rbac.csv"
 TOKEN = "canary-token-3d1c"
 
@@ -44,22 +43,16 @@ def clone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "clone"
     folder.mkdir()
     address = "https://ci:canary-9a7e@github.com/shop/platform.git"
-    git(folder, "init", "--quiet", "-b", "main")
-    git(folder, "remote", "add", "origin", address)
+    run_git(folder, "init", "--quiet", "-b", "main")
+    run_git(folder, "remote", "add", "origin", address)
     for branch in ("main", "topic"):
-        git(folder, "checkout", "--quiet", "-B", branch)
+        run_git(folder, "checkout", "--quiet", "-B", branch)
         (folder / "web").mkdir(exist_ok=True)
         (folder / "web" / "values.yaml").write_text(branch)
-        git(folder, "add", "--all")
-        git(folder, "commit", "--quiet", "-m", branch)
+        run_git(folder, "add", "--all")
+        run_git(folder, "commit", "--quiet", "-m", branch)
     monkeypatch.chdir(folder)
     return folder
-
-
-def git(folder: Path, *arguments: str) -> str:
-    command = [*GIT, *arguments]
-    process = subprocess.run(command, cwd=folder, check=True, capture_output=True, text=True)
-    return process.stdout.strip()
 
 
 @pytest.fixture
@@ -70,7 +63,7 @@ def argocd(clone: Path) -> FakeArgoCD:
     content: dict[str, Any] = {"web": Chart(_render_commit), "plain": Directory([])}
     for branch in ("main", "release"):
         repository.commit(branch, content)
-    repository.release(git(clone, "rev-parse", "topic"), content)
+    repository.release(run_git(clone, "rev-parse", "topic"), content)
     source = {"repoURL": URL, "path": "web", "targetRevision": "main"}
     asyncio.run(argocd.deploy(make_application("web", source)))
     asyncio.run(argocd.deploy(make_application("stable", {**source, "targetRevision": "release"})))
@@ -115,7 +108,7 @@ def test_the_commit_and_repository_come_from_the_clone(
     assert run(["plan", "--argocd", address, "--base", "main", "--output", "json"]) == 0
     output = capsys.readouterr()
     plan = json.loads(output.out)
-    assert plan["version"]["tag"] == git(clone, "rev-parse", "topic")
+    assert plan["version"]["tag"] == run_git(clone, "rev-parse", "topic")
     assert [(target["resourceName"], target["hasChanges"]) for target in plan["targets"]] == [
         ("web", True)
     ]
@@ -158,10 +151,10 @@ def commit_file(clone: Path, file: str) -> str:
     path = clone / file
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("as the fake has it")
-    git(clone, "branch", "--force", "main", "HEAD")
-    git(clone, "add", "--all")
-    git(clone, "commit", "--quiet", "-m", "next")
-    return git(clone, "rev-parse", "HEAD")
+    run_git(clone, "branch", "--force", "main", "HEAD")
+    run_git(clone, "add", "--all")
+    run_git(clone, "commit", "--quiet", "-m", "next")
+    return run_git(clone, "rev-parse", "HEAD")
 
 
 def _render_size(inputs: RenderInputs) -> list[dict[str, Any]]:

@@ -9,9 +9,9 @@ import structlog
 
 from foretell.cli.app import run
 from foretell.text.versions import is_image_update
-from tests.integration.system.test_git_changes import run_git
-from tests.support.forges.ci_jobs import Branches, Edits
-from tests.support.kubernetes.gitops import manifest, write_files
+from tests.support.forges.ci_jobs import Branches
+from tests.support.git import Files, run_git, write_files
+from tests.support.kubernetes.gitops import manifest
 
 DIGEST, OTHER_DIGEST = (f"@sha256:{digit * 64}" for digit in "12")
 INVENTORY = """\
@@ -38,10 +38,10 @@ spec:
         - {{name: log, image: "log:1.5", resources: {{limits: {{cpu: "1.5"}}}}}}
         - {{name: agent, image: "agent:v3.0.0"}}
 """
-Assess = Callable[[Edits], str]
+Assess = Callable[[Files], str]
 
 
-def edit(*replacements: tuple[str, str]) -> Edits:
+def edit(*replacements: tuple[str, str]) -> Files:
     text = WEB.replace(": 1.2.3", ": 1.2.4").replace("web:1.2.3", "web:1.2.4")
     for old, new in replacements:
         assert old in text
@@ -57,7 +57,7 @@ def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
 
-    def assess(edits: Edits) -> str:
+    def assess(edits: Files) -> str:
         write_files(branches.folder, edits)
         run(["plan", "--base=HEAD", "--no-validate", "-o", "json"])
         branches.git("stash", "--include-untracked")
@@ -139,7 +139,7 @@ def test_a_doubt_outranks_a_known_update(assess: Assess) -> None:
 
 
 def test_an_owner_that_is_not_rendered_needs_review(assess: Assess) -> None:
-    def release(version: str) -> Edits:
+    def release(version: str) -> Files:
         chart = {"spec": {"chart": "web", "version": version}}
         return {"cluster/release.yaml": manifest("HelmRelease", "web", chart=chart)}
 

@@ -21,16 +21,8 @@ from foretell.errors import AgentRejected
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.check import find_targets
 from foretell.model.context import Source
-from tests.support.kubernetes.gitops import (
-    CANARY,
-    CHART,
-    DEPLOYMENT,
-    OVERLAY,
-    URL,
-    Files,
-    manifest,
-    write_files,
-)
+from tests.support.git import Files, write_files
+from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, OVERLAY, URL, manifest
 
 Discover = Callable[..., RevisionInventories]
 FLUX_SOURCE = {"kind": "GitRepository", "name": "flux-system"}

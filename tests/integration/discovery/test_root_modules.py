@@ -9,7 +9,7 @@ from foretell.discovery.revisions import RepositoryOrigin, discover_repository
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.terraform.graph.units import Unit, read_unit
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import write_files
 
 BACKEND = 'terraform {\n  backend "s3" {}\n}\nvariable "size" {}\n'
 SIZE = "size = 1"

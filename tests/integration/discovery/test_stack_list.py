@@ -14,7 +14,8 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
 from tests.integration.discovery.test_discovery import Discover, discover
 from tests.integration.discovery.test_root_modules import ATLANTIS, BACKEND, SIZE
-from tests.support.kubernetes.gitops import DEPLOYMENT, write_files
+from tests.support.git import write_files
+from tests.support.kubernetes.gitops import DEPLOYMENT
 
 __all__ = ["discover"]
 LIST = """\

@@ -9,7 +9,8 @@ from foretell.kubernetes.kustomize.kustomization import prepare_folder
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import Artifact, Folder, GitPath
 from foretell.system.reads import Reads
-from tests.support.kubernetes.gitops import Files, manifest, write_files
+from tests.support.git import Files, write_files
+from tests.support.kubernetes.gitops import manifest
 
 NAMES = [".gitops.yaml", ".sops.yaml", ".yaml", "a.yaml", "b.json", "old/a.yaml", "old/b.yml"]
 FILES = {f"apps/{name}": manifest("Service", "web") for name in NAMES}

@@ -2,7 +2,6 @@ import asyncio
 import base64
 import os
 import subprocess
-from collections.abc import Mapping
 from datetime import timedelta
 from pathlib import Path
 
@@ -16,47 +15,15 @@ from foretell.system.settings.agents import make_agent_settings, make_settings
 from foretell.system.sources import Sources
 from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
-
-GIT_ENV = {
-    "GIT_AUTHOR_NAME": "a",
-    "GIT_AUTHOR_EMAIL": "a@example.com",
-    "GIT_COMMITTER_NAME": "a",
-    "GIT_COMMITTER_EMAIL": "a@example.com",
-    "GIT_CONFIG_GLOBAL": "/dev/null",
-    "GIT_CONFIG_NOSYSTEM": "1",
-    "PATH": os.environ["PATH"],
-}
-
-
-class Repository:
-    """A git repository. `commit` writes files and returns the commit id."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        path.mkdir()
-        self.git("init", "--quiet", "--initial-branch=main")
-
-    def git(self, *arguments: str) -> str:
-        command = ["git", "-C", str(self.path), *arguments]
-        process = subprocess.run(command, env=GIT_ENV, check=True, capture_output=True, text=True)
-        return process.stdout.strip()
-
-    def write(self, files: Mapping[str, str]) -> None:
-        for name, text in files.items():
-            path = self.path / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text)
-
-    def commit(self, files: Mapping[str, str]) -> str:
-        self.write(files)
-        self.git("add", "--all")
-        self.git("commit", "--quiet", "--message=x")
-        return self.git("rev-parse", "HEAD")
+from tests.support.git import GitRepository, run_git, write_files
 
 
 @pytest.fixture
-def repository(tmp_path: Path) -> Repository:
-    return Repository(tmp_path / "repository")
+def repository(tmp_path: Path) -> GitRepository:
+    directory = tmp_path / "repository"
+    directory.mkdir()
+    run_git(directory, "init", "--initial-branch=main")
+    return GitRepository(directory)
 
 
 @pytest.fixture
@@ -65,9 +32,11 @@ def checkouts(tmp_path: Path) -> Checkouts:
 
 
 @pytest.fixture(params=["local", "remote"])
-def address(request: pytest.FixtureRequest, repository: Repository) -> UrlOrPath:
+def address(request: pytest.FixtureRequest, repository: GitRepository) -> UrlOrPath:
     """Return the address of the repository: a path, or a URL that needs a mirror."""
-    return repository.path if request.param == "local" else Url("file", "", str(repository.path))
+    return (
+        repository.folder if request.param == "local" else Url("file", "", str(repository.folder))
+    )
 
 
 def read_files(folder: Path) -> dict[str, str]:
@@ -76,7 +45,7 @@ def read_files(folder: Path) -> dict[str, str]:
 
 
 async def test_every_name_of_a_commit_resolves_to_its_full_id(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     first = repository.commit({"a": "1"})
     repository.git("tag", "--annotate", "--message=x", "v1.0")
@@ -89,7 +58,7 @@ async def test_every_name_of_a_commit_resolves_to_its_full_id(
 
 
 async def test_a_moved_branch_resolves_to_its_new_commit(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = repository.commit({"a": "1"})
     assert await checkouts.resolve(address, "main") == old
@@ -100,7 +69,7 @@ async def test_a_moved_branch_resolves_to_its_new_commit(
 
 
 async def test_a_commit_of_a_fork_is_on_no_branch(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = repository.commit({"a": "1"})
     tagged = repository.commit({"a": "2"})
@@ -117,7 +86,7 @@ async def test_a_commit_of_a_fork_is_on_no_branch(
 
 
 async def test_the_error_for_an_unknown_revision_names_it_and_the_repository(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     repository.commit({"a": "1"})
     for unknown in ("nosuch", "f" * 40):
@@ -129,20 +98,20 @@ async def test_the_error_for_an_unknown_revision_names_it_and_the_repository(
 
 @pytest.mark.parametrize("revision", ["--upload-pack=x", "-h", "", "a b", "a\nb", "a\0b", ":/x"])
 async def test_a_revision_cannot_be_an_option(
-    repository: Repository, checkouts: Checkouts, revision: str
+    repository: GitRepository, checkouts: Checkouts, revision: str
 ) -> None:
     with pytest.raises(AgentRejected, match="not a revision"):
-        await checkouts.resolve(repository.path, revision)
+        await checkouts.resolve(repository.folder, revision)
 
 
 async def test_a_checkout_has_exactly_the_files_of_its_commit(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     # `git archive` would leave out files with export-ignore.
     files = {"a": "1", "dir/ü b": "2", "hidden": "3", "id": "$Id$\n", "lines": "1\n2\n"}
     files[".gitattributes"] = "hidden export-ignore\nid ident\nlines eol=crlf\n"
     sha = repository.commit(files)
-    repository.write({"a": "uncommitted"})
+    write_files(repository.folder, {"a": "uncommitted"})
     folder = await checkouts.check_out(address, sha)
     assert read_files(folder) == files
     assert not (folder / ".git").exists()
@@ -150,15 +119,15 @@ async def test_a_checkout_has_exactly_the_files_of_its_commit(
     assert repository.git("status", "--porcelain") == "M a"
 
 
-async def test_a_checkout_is_read_only(repository: Repository, checkouts: Checkouts) -> None:
+async def test_a_checkout_is_read_only(repository: GitRepository, checkouts: Checkouts) -> None:
     sha = repository.commit({"dir/a": "1"})
-    folder = await checkouts.check_out(repository.path, sha)
+    folder = await checkouts.check_out(repository.folder, sha)
     for path in (folder, folder / "dir", folder / "dir/a"):
         assert path.stat().st_mode & 0o222 == 0
 
 
 async def test_parallel_checkouts_of_one_commit_share_the_work(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath, tmp_path: Path
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath, tmp_path: Path
 ) -> None:
     sha = repository.commit({f"f{n}": "x" for n in range(50)})
     canceled_task = asyncio.ensure_future(checkouts.check_out(address, sha))
@@ -175,20 +144,20 @@ async def test_parallel_checkouts_of_one_commit_share_the_work(
 
 
 async def test_a_snapshot_has_uncommitted_files_but_no_ignored_ones(
-    repository: Repository, checkouts: Checkouts
+    repository: GitRepository, checkouts: Checkouts
 ) -> None:
     repository.commit({"kept": "1", "changed": "1", "deleted": "1", ".gitignore": "ignored\n"})
-    repository.write({"changed": "2", "new/file": "3", "ignored": "4"})
-    (repository.path / "deleted").unlink()
-    (repository.path / "link").symlink_to("kept")
+    write_files(repository.folder, {"changed": "2", "new/file": "3", "ignored": "4"})
+    (repository.folder / "deleted").unlink()
+    (repository.folder / "link").symlink_to("kept")
     before = repository.git("status", "--porcelain")
-    folder = await checkouts.copy_worktree(repository.path / "new")
+    folder = await checkouts.copy_worktree(repository.folder / "new")
     expected = {"kept": "1", "changed": "2", "new/file": "3", ".gitignore": "ignored\n"}
     assert read_files(folder) == expected
     assert os.readlink(folder / "link") == "kept"
     assert repository.git("status", "--porcelain") == before
-    repository.write({"changed": "5"})
-    assert (await checkouts.copy_worktree(repository.path)) != folder
+    write_files(repository.folder, {"changed": "5"})
+    assert (await checkouts.copy_worktree(repository.folder)) != folder
     assert read_files(folder) == expected
 
 
@@ -201,9 +170,9 @@ async def test_a_folder_that_is_not_a_repository_is_an_error(
 
 
 async def test_links_out_of_the_repository_are_refused(
-    repository: Repository, checkouts: Checkouts
+    repository: GitRepository, checkouts: Checkouts
 ) -> None:
-    repository.write({"chart/values.yaml": "a: 1", "open/values.yaml": "a: 1"})
+    write_files(repository.folder, {"chart/values.yaml": "a: 1", "open/values.yaml": "a: 1"})
     for name, link_target in {
         "passwd": "/etc/passwd",
         "up": "../..",
@@ -212,8 +181,8 @@ async def test_links_out_of_the_repository_are_refused(
         "open/inner": "../fine",
         "chart/outer": "../up",
     }.items():
-        (repository.path / name).symlink_to(link_target)
-    folder = await checkouts.check_out(repository.path, repository.commit({}))
+        (repository.folder / name).symlink_to(link_target)
+    folder = await checkouts.check_out(repository.folder, repository.commit({}))
     assert safe_join(folder, "fine") == (folder / "chart/values.yaml").resolve()
     assert safe_join(folder, "not/there/yet") == folder.resolve() / "not/there/yet"
     for path in ("passwd", "up", "up/x", "../x", "/etc/passwd", "chart/../../x", "loop", "a\0b"):
@@ -252,45 +221,45 @@ def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
 
 
 async def test_a_tree_that_contains_itself_many_times_is_refused(
-    repository: Repository, checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
+    repository: GitRepository, checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(checkouts_module, "MAX_FILES", 1000)
     repository.commit({"a": "x"})
     tree = repository.git("rev-parse", "HEAD^{tree}")
     for _ in range(4):
         listing = "".join(f"040000 tree {tree}\tt{n}\n" for n in range(10))
-        command = ["git", "-C", str(repository.path), "mktree"]
+        command = ["git", "-C", str(repository.folder), "mktree"]
         tree = subprocess.run(
             command, input=listing, capture_output=True, text=True, check=True
         ).stdout.strip()
     bomb = repository.git("commit-tree", "-m", "x", tree)
     with pytest.raises(AgentRejected, match=r"has 10,000 files .*limit is 1,000 files"):
-        await checkouts.check_out(repository.path, bomb)
+        await checkouts.check_out(repository.folder, bomb)
 
 
 async def test_deeply_nested_folders_are_refused(
-    repository: Repository, checkouts: Checkouts
+    repository: GitRepository, checkouts: Checkouts
 ) -> None:
     sha = repository.commit({"a/" * 201 + "file": ""})
     with pytest.raises(AgentRejected, match="deeper than 200 levels"):
-        await checkouts.check_out(repository.path, sha)
+        await checkouts.check_out(repository.folder, sha)
 
 
 async def test_a_file_without_content_is_named(
-    repository: Repository, checkouts: Checkouts
+    repository: GitRepository, checkouts: Checkouts
 ) -> None:
     sha = repository.commit({"a": "1", "large file": "2"})
     blob = repository.git("rev-parse", "HEAD:large file").strip()
-    (repository.path / ".git/objects" / blob[:2] / blob[2:]).unlink()
+    (repository.folder / ".git/objects" / blob[:2] / blob[2:]).unlink()
     with pytest.raises(AgentRejected, match="the clone lacks the content of large file"):
-        await checkouts.check_out(repository.path, sha)
+        await checkouts.check_out(repository.folder, sha)
 
 
 async def test_a_large_fetch_is_stopped_and_deleted(
-    repository: Repository, checkouts: Checkouts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    repository: GitRepository, checkouts: Checkouts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("foretell.system.git.command.MAX_FETCH_BYTES", 50_000)
-    remote, small = Url("file", "", str(repository.path)), repository.commit({"a": "1"})
+    remote, small = Url("file", "", str(repository.folder)), repository.commit({"a": "1"})
     large = repository.commit({name: os.urandom(20_000).hex() for name in "abcde"})
     with pytest.raises(AgentRejected, match="a fetch is limited to"):
         await checkouts.resolve(remote, large)
@@ -303,9 +272,9 @@ async def test_a_large_fetch_is_stopped_and_deleted(
     [("shallow.lock", 0), ("objects/pack/tmp_pack_a", 0), ("objects/pack/a.pack", 5 * 1024**3)],
 )
 async def test_an_interrupted_or_oversized_mirror_is_rebuilt(
-    repository: Repository, checkouts: Checkouts, tmp_path: Path, name: str, size: int
+    repository: GitRepository, checkouts: Checkouts, tmp_path: Path, name: str, size: int
 ) -> None:
-    remote = Url("file", "", str(repository.path))
+    remote = Url("file", "", str(repository.folder))
     await checkouts.resolve(remote, repository.commit({"a": "1"}))
     (mirror,) = tmp_path.glob("cache/mirrors/*.git")
     with open(mirror / name, "w") as file:
@@ -317,7 +286,7 @@ async def test_an_interrupted_or_oversized_mirror_is_rebuilt(
 
 
 async def test_hooks_and_monitors_of_a_repository_do_not_run(
-    repository: Repository, checkouts: Checkouts, tmp_path: Path
+    repository: GitRepository, checkouts: Checkouts, tmp_path: Path
 ) -> None:
     marker = tmp_path / "ran"
     program = tmp_path / "program"
@@ -325,10 +294,10 @@ async def test_hooks_and_monitors_of_a_repository_do_not_run(
     program.chmod(0o755)
     sha = repository.commit({"a": "1"})
     repository.git("config", "core.fsmonitor", str(program))
-    (repository.path / ".git/hooks/post-checkout").symlink_to(program)
-    (repository.path / ".git/hooks/post-index-change").symlink_to(program)
-    await checkouts.check_out(repository.path, sha)
-    await checkouts.copy_worktree(repository.path)
+    (repository.folder / ".git/hooks/post-checkout").symlink_to(program)
+    (repository.folder / ".git/hooks/post-index-change").symlink_to(program)
+    await checkouts.check_out(repository.folder, sha)
+    await checkouts.copy_worktree(repository.folder)
     assert not marker.exists()
 
 
@@ -342,42 +311,42 @@ def program(tmp_path: Path) -> Path:
 
 
 async def test_a_checkout_runs_no_filter_of_the_repository(
-    repository: Repository, checkouts: Checkouts, program: Path
+    repository: GitRepository, checkouts: Checkouts, program: Path
 ) -> None:
     sha = repository.commit({"a": "1", ".gitattributes": "* filter=x\n"})
     repository.git("config", "filter.x.smudge", str(program))
-    (repository.path / ".git/info/attributes").write_text("* filter=x\n")
-    folder = await checkouts.check_out(repository.path, sha)
+    (repository.folder / ".git/info/attributes").write_text("* filter=x\n")
+    folder = await checkouts.check_out(repository.folder, sha)
     assert (folder / "a").read_text() == "1"
     assert not (program.parent / "ran").exists()
 
 
 async def test_a_missing_object_starts_no_program_of_the_repository(
-    repository: Repository, checkouts: Checkouts, program: Path
+    repository: GitRepository, checkouts: Checkouts, program: Path
 ) -> None:
     repository.commit({"a": "1"})
     for name, value in {
         "core.repositoryFormatVersion": "1",
         "extensions.partialClone": "origin",
         "remote.origin.promisor": "true",
-        "remote.origin.url": str(repository.path),
+        "remote.origin.url": str(repository.folder),
         "remote.origin.uploadpack": str(program),
     }.items():
         repository.git("config", name, value)
     with pytest.raises(AgentRejected):
-        await checkouts.check_out(repository.path, "f" * 40)
+        await checkouts.check_out(repository.folder, "f" * 40)
     with pytest.raises(AgentRejected):
-        await checkouts.resolve(repository.path, "f" * 40)
+        await checkouts.resolve(repository.folder, "f" * 40)
     assert not (program.parent / "ran").exists()
 
 
 @pytest.mark.parametrize("technique", ["commondir", "alternates", "link", "links"])
 async def test_a_committed_repository_does_not_lead_to_another_one(
-    repository: Repository, tmp_path: Path, technique: str
+    repository: GitRepository, tmp_path: Path, technique: str
 ) -> None:
     """Git treats the committed folder as a bare repository."""
     sha = repository.commit({"secret": "1"})
-    private, roots = repository.path / ".git", tmp_path / "roots"
+    private, roots = repository.folder / ".git", tmp_path / "roots"
     evil = roots / "shop" / "evil"
     (evil / "refs/heads").mkdir(parents=True)
     (evil / "refs/heads/main").write_text(f"{sha}\n")
@@ -403,13 +372,13 @@ async def test_a_committed_repository_does_not_lead_to_another_one(
 
 @pytest.mark.parametrize("revision", ["main~1", "main^{/x}", "main@{1}", "a..b", "FETCH_HEAD"])
 async def test_a_server_accepts_no_expressions_as_revisions(
-    repository: Repository, tmp_path: Path, revision: str
+    repository: GitRepository, tmp_path: Path, revision: str
 ) -> None:
     sha = repository.commit({"a": "1"})
     checkouts = Checkouts(tmp_path / "cache", roots=[tmp_path])
-    assert await checkouts.resolve(repository.path, "main") == sha
+    assert await checkouts.resolve(repository.folder, "main") == sha
     with pytest.raises(AgentRejected, match="not a revision"):
-        await checkouts.resolve(repository.path, revision)
+        await checkouts.resolve(repository.folder, revision)
 
 
 async def test_an_unreachable_remote_is_retryable_and_its_error_has_no_credentials(
@@ -458,7 +427,7 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
 
 
 async def test_only_stale_folders_are_pruned(
-    repository: Repository, checkouts: Checkouts, address: UrlOrPath
+    repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = await checkouts.check_out(address, repository.commit({"dir/a": "1"}))
     new = await checkouts.check_out(address, repository.commit({"dir/a": "2"}))
@@ -470,8 +439,10 @@ async def test_only_stale_folders_are_pruned(
     assert read_files(await checkouts.check_out(address, old.name)) == {"dir/a": "1"}
 
 
-async def test_a_checkout_prunes_old_folders(repository: Repository, checkouts: Checkouts) -> None:
-    path = repository.path
+async def test_a_checkout_prunes_old_folders(
+    repository: GitRepository, checkouts: Checkouts
+) -> None:
+    path = repository.folder
     tree = await checkouts.check_out(path, repository.commit({"a": "1"}))
     snapshot = await checkouts.copy_worktree(path)
     for folder, age in ((tree, timedelta(days=8)), (snapshot, timedelta(hours=2))):
@@ -483,9 +454,9 @@ async def test_a_checkout_prunes_old_folders(repository: Repository, checkouts: 
 
 
 async def test_folders_in_use_are_not_pruned_to_make_room(
-    repository: Repository, checkouts: Checkouts
+    repository: GitRepository, checkouts: Checkouts
 ) -> None:
-    path = repository.path
+    path = repository.folder
     folders = [await checkouts.check_out(path, repository.commit({"a": str(n)})) for n in range(4)]
     assert await checkouts.prune(timedelta(days=9), max_folders=1) == 0
     for hours, folder in enumerate(folders):
@@ -496,7 +467,7 @@ async def test_folders_in_use_are_not_pruned_to_make_room(
 
 
 async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
-    repository: Repository, tmp_path: Path
+    repository: GitRepository, tmp_path: Path
 ) -> None:
     cache = tmp_path / "cache"
     settings = make_settings(cache_dir=cache, chart_roots=[tmp_path], max_cache_size="350kB")
@@ -504,7 +475,7 @@ async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
 
     async def check_out(letter: str) -> Path:
         sha = repository.commit({"file": letter * 100_000})
-        tree = await sources.find(".", repo_url=str(repository.path), revision=sha, source=None)
+        tree = await sources.find(".", repo_url=str(repository.folder), revision=sha, source=None)
         return tree.root
 
     chart, mirror = cache / "charts" / "web.tgz", cache / "checkouts" / "mirrors" / "shop.git"

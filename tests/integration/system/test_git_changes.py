@@ -1,7 +1,6 @@
 """Changed files and file contents, with the real git."""
 
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,8 +14,7 @@ from foretell.system.git.changes import (
     read_commit_files,
     read_origin_url,
 )
-
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
+from tests.support.git import commit_files, run_git
 
 
 @pytest.fixture
@@ -25,31 +23,17 @@ def repository(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def run_git(repository: Path, *arguments: str) -> str:
-    command = [*GIT, *arguments]
-    process = subprocess.run(command, cwd=repository, check=True, capture_output=True, text=True)
-    return process.stdout.strip()
-
-
-def commit(repository: Path, **files: str | None) -> str:
-    for name, content in files.items():
-        path = repository / name.replace("__", "/")
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.unlink(missing_ok=True)
-        if content is not None:
-            path.write_text(content)
-    run_git(repository, "add", "--all")
-    run_git(repository, "commit", "--quiet", "--allow-empty", "-m", "x")
-    return run_git(repository, "rev-parse", "HEAD")
-
-
 async def test_changed_files_are_those_since_the_branch_point(repository: Path) -> None:
-    commit(repository, kept="1", edited="1", removed="1", moved="some text that is moved")
+    commit_files(
+        repository, {"kept": "1", "edited": "1", "removed": "1", "moved": "some text that is moved"}
+    )
     run_git(repository, "checkout", "--quiet", "-b", "topic")
     text = "some text that is moved"
-    head = commit(repository, edited="2", removed=None, moved=None, deep__added="1", new=text)
+    head = commit_files(
+        repository, {"edited": "2", "removed": None, "moved": None, "deep/added": "1", "new": text}
+    )
     run_git(repository, "checkout", "--quiet", "main")
-    commit(repository, only_on_main="1")
+    commit_files(repository, {"only_on_main": "1"})
     changes = await list_changed_files(repository, "main", head)
     assert set(changes) == {"edited", "removed", "moved", "new", "deep/added"}
 
@@ -57,12 +41,12 @@ async def test_changed_files_are_those_since_the_branch_point(repository: Path) 
 async def test_a_base_with_newer_commits_is_a_warning_that_names_the_common_commit(
     repository: Path,
 ) -> None:
-    base = commit(repository, a="1")
+    base = commit_files(repository, {"a": "1"})
     run_git(repository, "checkout", "--quiet", "-b", "topic")
-    commit(repository, b="1")
+    commit_files(repository, {"b": "1"})
     assert await get_outdated_branch_warning(repository, "main", "topic") == ""
     run_git(repository, "checkout", "--quiet", "main")
-    commit(repository, a="2")
+    commit_files(repository, {"a": "2"})
     run_git(repository, "tag", "v1")
     warning = await get_outdated_branch_warning(repository, "main", "topic")
     assert warning.startswith("main has newer commits that are not in topic")
@@ -77,22 +61,22 @@ async def test_a_base_with_newer_commits_is_a_warning_that_names_the_common_comm
 
 
 async def test_file_names_are_relative_to_the_root(repository: Path) -> None:
-    base = commit(repository, a="1")
-    head = commit(repository, **{"deep__é \n'x": "1"})
+    base = commit_files(repository, {"a": "1"})
+    head = commit_files(repository, {"deep/é \n'x": "1"})
     assert await list_changed_files(repository / "deep", base, head) == ("deep/é \n'x",)
 
 
 async def test_commits_without_a_common_ancestor_are_an_error(repository: Path) -> None:
-    base = commit(repository, a="1")
+    base = commit_files(repository, {"a": "1"})
     run_git(repository, "checkout", "--quiet", "--orphan", "other")
-    head = commit(repository, b="1")
+    head = commit_files(repository, {"b": "1"})
     with pytest.raises(InvalidRequest, match="no merge base"):
         await list_changed_files(repository, base, head)
 
 
 @pytest.mark.parametrize("revision", ["no-such", "--output=/tmp/x"])
 async def test_an_invalid_revision_is_an_error(repository: Path, revision: str) -> None:
-    commit(repository, a="1")
+    commit_files(repository, {"a": "1"})
     with pytest.raises(InvalidRequest):
         await list_changed_files(repository, revision, "HEAD")
     with pytest.raises(InvalidRequest):
@@ -101,7 +85,9 @@ async def test_an_invalid_revision_is_an_error(repository: Path, revision: str) 
 
 async def test_only_requested_files_are_read(repository: Path) -> None:
     large = "x" * (MAX_TEXT_BYTES + 1)
-    commit(repository, a__Chart="name: é\n", b="no", c__Chart="", large__Chart=large)
+    commit_files(
+        repository, {"a/Chart": "name: é\n", "b": "no", "c/Chart": "", "large/Chart": large}
+    )
     tree = await read_commit_files(repository, "HEAD", lambda path: path.endswith("Chart"))
     assert tree.files == ("a/Chart", "b", "c/Chart", "large/Chart")
     assert tree.contents_by_path == {"a/Chart": "name: é\n", "c/Chart": ""}
@@ -109,20 +95,20 @@ async def test_only_requested_files_are_read(repository: Path) -> None:
 
 async def test_links_have_their_targets(repository: Path) -> None:
     os.symlink("../elsewhere", repository / "link")
-    commit(repository, a="1")
+    commit_files(repository, {"a": "1"})
     tree = await read_commit_files(repository, "HEAD", lambda _: True)
     assert tree.links == {"link": "../elsewhere"}
     assert tree.contents_by_path == {"a": "1"}
 
 
 async def test_no_file_is_read_without_a_request(repository: Path) -> None:
-    commit(repository, a="1")
+    commit_files(repository, {"a": "1"})
     tree = await read_commit_files(repository, "HEAD", lambda _: False)
     assert (tree.files, tree.contents_by_path, tree.links) == (("a",), {}, {})
 
 
 async def test_a_branch_is_recognized_locally_and_on_a_remote(repository: Path) -> None:
-    sha = commit(repository, a="1")
+    sha = commit_files(repository, {"a": "1"})
     run_git(repository, "tag", "v1")
     clone = repository / "clone"
     run_git(repository, "clone", "--quiet", str(repository), str(clone))

@@ -8,8 +8,7 @@ from foretell.model.context import Source
 from foretell.system.reads import Reads
 from foretell.system.settings import make_agent_settings, make_settings
 from foretell.system.sources import Sources
-from tests.integration.system.test_git_changes import commit, run_git
-from tests.support.kubernetes.gitops import Files, write_files
+from tests.support.git import Files, commit_files, run_git, write_files
 
 
 def test_links_and_missing_paths_are_recorded(tmp_path: Path) -> None:
@@ -48,9 +47,9 @@ async def test_commits_differ_in_files_folders_and_submodules(
     tmp_path: Path, sources: Sources
 ) -> None:
     run_git(tmp_path, "init", "--quiet", "-b", "main")
-    commit(tmp_path, same="1", apps__old__a="1", apps__b="1")
+    commit_files(tmp_path, {"same": "1", "apps/old/a": "1", "apps/b": "1"})
     run_git(tmp_path, "tag", "v1")
-    commit(tmp_path, apps__old__a=None, apps__b="2", new__a="1")
+    commit_files(tmp_path, {"apps/old/a": None, "apps/b": "2", "new/a": "1"})
     run_git(tmp_path, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},module")
     run_git(tmp_path, "commit", "-m", "module")
     revisions = Source(str(tmp_path), "v1"), Source(str(tmp_path), "main")

@@ -14,7 +14,8 @@ from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
-from tests.support.forges.ci_jobs import Branches, Edits
+from tests.support.forges.ci_jobs import Branches
+from tests.support.git import Files
 
 OLD_URL = "https://github.example.com/former/name.git"
 RED = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {color: red}\n"
@@ -158,7 +159,7 @@ def assert_clean(result: Run) -> None:
     assert not any(target.get("assumptions") for target in result.targets), result.comment
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits, paths: str = "") -> Run:
+async def plan(shop: Shop, files: Files, edits: Files, paths: str = "") -> Run:
     inventory = {"inventory.yaml": f"discovery: {{apps: {{paths: {{{paths}}}}}}}"} if paths else {}
     shop.propose({**files, **inventory}, edits)
     return await shop.plan_on_laptop("--no-validate")
@@ -196,7 +197,7 @@ async def test_a_server_offers_and_accepts_the_same_answer(shop: Shop, database:
         (CHART | {"helmfile.yaml": "releases: [{name: a, chart: ./chart}]"}, ".", TEMPLATE),
     ],
 )
-async def test_a_line_names_its_path(shop: Shop, files: Edits, path: str, file: str) -> None:
+async def test_a_line_names_its_path(shop: Shop, files: Files, path: str, file: str) -> None:
     line = "{name: till, environments: [live], namespace: 'shop-{{ environment.name }}'}"
     result = await plan(shop, files, {file: BLUE}, f"'{path}': {line}")
     assert re.fullmatch(r"till\b.* on live", result.plans[0]["headline"])
@@ -248,7 +249,7 @@ async def test_a_renamed_values_file_brings_no_other_option(shop: Shop) -> None:
     assert (await shop.plan_pull_request(branches, "--no-validate")).changes
 
 
-RISKS: dict[str, tuple[Edits, Edits, str]] = {
+RISKS: dict[str, tuple[Files, Files, str]] = {
     "a template that is off": (
         OPTIONAL,
         {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")},

@@ -11,7 +11,7 @@ import yaml
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import plan_in_both
-from tests.support.forges.ci_jobs import Edits
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
 
 OVERLAY = "apps/web/prod/kustomization.yaml"
@@ -39,7 +39,7 @@ policies:
             package foretell
             deny contains "no" if input.resource.name == "other"
 """
-Plan = Callable[[Mapping[str, str], Edits], tuple[int, list[Any], list[Any]]]
+Plan = Callable[[Mapping[str, str], Files], tuple[int, list[Any], list[Any]]]
 
 
 def make_spec(**source: Any) -> dict[str, Any]:
@@ -79,7 +79,7 @@ SWITCHED_OFF = {
 
 @pytest.fixture
 def plan(shop: Shop, database: str) -> Plan:
-    def run_plan(files: Mapping[str, str], edits: Edits) -> tuple[int, list[Any], list[Any]]:
+    def run_plan(files: Mapping[str, str], edits: Files) -> tuple[int, list[Any], list[Any]]:
         """Return the exit code, the affected targets and the changed files.
 
         A pipeline and a server must agree on them.

@@ -7,7 +7,7 @@ import pytest
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
-from tests.support.forges.ci_jobs import Edits
+from tests.support.git import Files
 
 TEMPLATE = "chart/templates/web.yaml"
 WORKFLOW = ".github/workflows/deploy.yml"
@@ -26,13 +26,13 @@ def workflow(*keys: str) -> dict[str, str]:
     return {WORKFLOW: f"steps:\n  - run: helm upgrade --install web ./chart {options}\n"}
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     result = await shop.plan_pull_request(shop.propose({**CHART, **files}, edits), "--no-validate")
     assert_absent("canary-Zq81", result.text)
     return result
 
 
-async def plan_edit(shop: Shop, files: Edits, lines: str, old: str = "red") -> Run:
+async def plan_edit(shop: Shop, files: Files, lines: str, old: str = "red") -> Run:
     """Plan a change of one word in a template that ends with these lines."""
     template = CONFIG_MAP + lines
     edit = template.replace(f": {old}", ": new")

@@ -26,13 +26,12 @@ from foretell.system.settings import read_settings
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
-    SUBMODULE,
     Branches,
-    Edits,
     make_github,
     make_github_variables,
     write_event,
 )
+from tests.support.git import SUBMODULE, Files
 from tests.support.kubernetes.gitops import CANARY, URL, manifest
 from tests.support.services.github import serve_github
 
@@ -135,10 +134,10 @@ def render_if(condition: str) -> dict[str, str]:
 class Case:
     """A pull request, and texts that its comment must have."""
 
-    changes: Edits
+    changes: Files
     texts: tuple[str, ...] = (DENIED,)
-    files: Edits = field(default_factory=lambda: APP | listed())
-    upstream: Edits = field(default_factory=dict)
+    files: Files = field(default_factory=lambda: APP | listed())
+    upstream: Files = field(default_factory=dict)
     file: Path | None = None
 
 

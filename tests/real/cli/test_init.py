@@ -7,17 +7,8 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from tests.support.kubernetes.gitops import (
-    CHART,
-    DEPLOYMENT,
-    OVERLAY,
-    SCALED,
-    URL,
-    Files,
-    commit_files,
-    manifest,
-    write_files,
-)
+from tests.support.git import Files, commit_files, write_files
+from tests.support.kubernetes.gitops import CHART, DEPLOYMENT, OVERLAY, SCALED, URL, manifest
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +29,7 @@ def plan(capsys, *options: str) -> str:
 
 def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(capsys) -> None:
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
-    commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, "first")
+    commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, tag="first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
     assert "web    helm             base, defaults, harbor, summit" in capsys.readouterr().out
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
@@ -64,7 +55,7 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
 
 
 def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
-    commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, "first")
+    commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, tag="first")
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
     report, _ = plan(capsys).split("<details>\n<summary>About this plan")
     assert run(["inventory", "discover", "--output=yaml"]) == 0
@@ -76,14 +67,14 @@ def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
 def test_policy_check_lists_the_discovered_targets(real_program, monkeypatch, capsys) -> None:
     monkeypatch.setenv("FORETELL_OPA", str(real_program("opa")))
     policy = "policies: [{name: guard, selector: 'environment.name == \"production\"'}]"
-    commit_files(Path(), CHART | OVERLAY | {"inventory.yaml": policy}, "first")
+    commit_files(Path(), CHART | OVERLAY | {"inventory.yaml": policy}, tag="first")
     assert run(["policy", "check"]) == 0
     assert "policy guard: 1 of 2 targets" in capsys.readouterr().out
 
 
 def test_the_first_plan_shows_the_latest_change_or_uncommitted_ones(capsys) -> None:
-    commit_files(Path(), OVERLAY, "first")
-    commit_files(Path(), SCALED, "second")
+    commit_files(Path(), OVERLAY, tag="first")
+    commit_files(Path(), SCALED, tag="second")
     assert run(["init"]) == 0
     assert "+  replicas: 2" in capsys.readouterr().out
     write_files(Path(), OVERLAY)
@@ -92,7 +83,7 @@ def test_the_first_plan_shows_the_latest_change_or_uncommitted_ones(capsys) -> N
 
 
 def test_init_fails_if_the_inventory_exists_or_nothing_is_found(capsys) -> None:
-    commit_files(Path(), {"inventory.yaml": "hosts: []"}, "first")
+    commit_files(Path(), {"inventory.yaml": "hosts: []"}, tag="first")
     assert run(["init"]) == run(["init", "--force"]) == 1
     errors = capsys.readouterr().err
     assert "already exists" in errors
@@ -111,7 +102,7 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, cap
         "apps/templates/all.yaml": text % ("api", "charts/web")
         + text % ("web", "overlays/{{ .Values.overlay }}"),
     }
-    commit_files(Path(), CHART | OVERLAY | files, "first")
+    commit_files(Path(), CHART | OVERLAY | files, tag="first")
     write_files(Path(), SCALED)
     report = plan(capsys)
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
@@ -119,8 +110,8 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, cap
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:
-    commit_files(Path(), OVERLAY | {".gitignore": "inventory.yaml"}, "first")
-    commit_files(Path(), SCALED, "second")
+    commit_files(Path(), OVERLAY | {".gitignore": "inventory.yaml"}, tag="first")
+    commit_files(Path(), SCALED, tag="second")
     assert run(["init"]) == 0
     assert "+  replicas: 2" in plan(capsys, "--local", "--base=HEAD^", "--head=HEAD")
 
@@ -148,11 +139,11 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
     text = manifest("Application", "%s").replace("{}", f"{{source: {{repoURL: {URL}, path: %s}}}}")
     root = text % ("web", "base") + text % ("db", "db")
     files = {"root.yaml": root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": manifest("Service", "db")}
-    commit_files(Path(), {**files, **make_inventory("eu", "web")}, "first")
+    commit_files(Path(), {**files, **make_inventory("eu", "web")}, tag="first")
     write_files(Path(), SCALED)
     report = plan_with("eu", "db")
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
     assert "other application is unaffected" in report
     assert "isn't a target" in plan_with("web", "db")
-    commit_files(Path(), make_inventory("eu", "web", label="other"), "second")
+    commit_files(Path(), make_inventory("eu", "web", label="other"), tag="second")
     assert "becomes a part" in plan_with("eu", "web")

@@ -24,8 +24,8 @@ from tests.real.cli.test_everyday_cases import claim
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_shop
-from tests.support.forges.ci_jobs import Edits
 from tests.support.forges.git_server import serve_git
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, DEPLOYMENT, URL, manifest
 from tests.support.server.database import dump_database
 from tests.support.waiting import TIMEOUT
@@ -74,7 +74,7 @@ async def test_an_assumed_target_unmasks_no_name(
 async def test_an_assumed_target_reads_no_file_of_the_server(shop: Shop, database: str) -> None:
     (secret := shop.folder / "server.env").write_text(f"note={CANARY}")
     generator = "\nconfigMapGenerator: [{name: stolen, envs: [link.env]}]"
-    edits: Edits = {OVERLAY: APP[OVERLAY] + generator, "apps/web/prod/link.env": secret}
+    edits: Files = {OVERLAY: APP[OVERLAY] + generator, "apps/web/prod/link.env": secret}
     run = await plan_in_both(shop, database, shop.propose(BEHIND_A_GENERATOR, edits))
     assert run.risk in ("unknown", "blocked")
     assert_absent(CANARY, run.text)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubernetes.gitops import CHART, OVERLAY, SCALED, commit_files, write_files
+from tests.support.git import commit_files, write_files
+from tests.support.kubernetes.gitops import CHART, OVERLAY, SCALED
 from tests.support.tools import like_macos
 
 Run = Callable[..., str]
@@ -47,7 +48,7 @@ def test_the_demo_works(run: Run) -> None:
 def test_a_plan_renders_and_runs_helmfile_only_on_request(run: Run, tmp_path: Path) -> None:
     helmfile = "releases: [{name: web, chart: charts/web, values: [web.yaml]}]"
     files = {**OVERLAY, **CHART, "helmfile.yaml": helmfile, "web.yaml": "a: small"}
-    commit_files(tmp_path / "shop", files, "v1")
+    commit_files(tmp_path / "shop", files, tag="v1")
     write_files(tmp_path / "shop", {**SCALED, "web.yaml": "a: large"})
     plan = ("plan", "--base", "HEAD", "--no-validate")
     output = run(*plan)

@@ -15,7 +15,7 @@ from foretell.system import process, sandbox
 from foretell.system.api_server import CannotStart
 from tests.real.cli.test_answers import BLUE, CHART, MANIFEST, OVERLAY, RED, TEMPLATE, write_object
 from tests.support.everyday.plans import Run, Shop
-from tests.support.forges.ci_jobs import Edits
+from tests.support.git import Files
 
 SETTINGS = "apps/web/prod/kustomization.yaml"
 FIELDS = {f"field{n}": {"type": "string", "description": f"{n:0400}"} for n in range(1000)}
@@ -82,7 +82,7 @@ def make_cluster(kind: str = "HelmRelease", body: str = "spec: {interval: 5m}") 
     }
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     shop.propose(files, edits)
     return await shop.plan_on_laptop("--no-validate")
 

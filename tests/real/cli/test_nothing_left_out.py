@@ -14,7 +14,7 @@ from foretell.system import process
 from foretell.system.programs import Programs
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, URL, App, write_argo_cd, write_flux
-from tests.support.forges.ci_jobs import SUBMODULE, Edits
+from tests.support.git import SUBMODULE, Files
 from tests.support.kubernetes.gitops import manifest
 
 SYNC = "clusters/prod/flux-system/gotk-sync.yaml"
@@ -23,7 +23,7 @@ CHART = "charts/web/Chart.yaml"
 RELEASE = "apps/web/release.yaml"
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     return await shop.plan_pull_request(shop.propose(files, edits))
 
 
@@ -133,7 +133,7 @@ def remove_program(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 
 @pytest.mark.parametrize("write", ROUTES.values())
 async def test_without_helm_the_check_fails(
-    shop: Shop, monkeypatch, write: Callable[..., Edits]
+    shop: Shop, monkeypatch, write: Callable[..., Files]
 ) -> None:
     remove_program(monkeypatch, "helm")
     run = await plan(shop, write({"web": App()}), {"charts/web/templates/new.yaml": "{{ if }}"})
@@ -292,7 +292,7 @@ LICENSED = {
 
 @pytest.mark.parametrize("write", ROUTES.values())
 async def test_a_secret_that_is_rotated_beside_a_typo(
-    shop: Shop, write: Callable[..., Edits]
+    shop: Shop, write: Callable[..., Files]
 ) -> None:
     old = write({"web": App({"licence": "canary-first-2291", "mode": "fast"}, files=LICENSED)})
     new = write({"web": App({"licence": "canary-second-7714", "mode": "fsat"}, files=LICENSED)})

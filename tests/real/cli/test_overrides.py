@@ -15,11 +15,11 @@ from tests.support.everyday.plans import Shop
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
-    Edits,
     make_github,
     make_github_variables,
     write_event,
 )
+from tests.support.git import Files
 from tests.support.services.github import FakeGithub, serve_github
 from tests.support.services.github.models import Comment, Pull
 
@@ -79,11 +79,11 @@ class Review:
         (offer,) = self.offers
         offer.reactions += [(person, "rocket") for person in people]
 
-    def push(self, edits: Edits) -> None:
+    def push(self, edits: Files) -> None:
         self.pull.sha = self.branches.commit(edits)
         write_event(self.shop.folder / "event.json", self.pull.sha)
 
-    def merge_into_main(self, edits: Edits) -> None:
+    def merge_into_main(self, edits: Files) -> None:
         self.branches.git("switch", "main")
         self.branches.git("update-ref", "refs/remotes/origin/main", self.branches.commit(edits))
         self.branches.git("switch", "feature")

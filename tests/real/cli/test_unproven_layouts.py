@@ -6,7 +6,7 @@ import yaml
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
-from tests.support.forges.ci_jobs import Edits
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import manifest
 
 DEPLOYMENT = """\
@@ -38,7 +38,7 @@ def overlay(name: str, base: str, replicas: int) -> dict[str, str]:
     return {f"deploy/{name}/kustomization.yaml": text}
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     return await shop.plan_pull_request(shop.propose(files, edits), "--no-validate")
 
 

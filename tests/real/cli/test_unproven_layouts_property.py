@@ -19,7 +19,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.everyday.plans import Shop
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import write_files
 
 Files = dict[str, str]
 Change = tuple[Files, Files]

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
-from tests.support.forges.ci_jobs import Edits
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 WEB = {"apps/web/web.yaml": DEPLOYMENT}
@@ -26,7 +26,7 @@ spec:
 """
 
 
-async def plan(shop: Shop, files: Edits, edits: Edits) -> Run:
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     return await shop.plan_pull_request(shop.propose(files, edits), "--no-validate")
 
 
@@ -51,7 +51,7 @@ async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) 
     ids=["deleted file", "emptied file", "kustomization"],
 )
 async def test_objects_that_stay_are_not_also_deleted(
-    shop: Shop, files: Edits, edits: Edits
+    shop: Shop, files: Files, edits: Files
 ) -> None:
     result = await plan(shop, {**WEB, "argocd/web.yaml": APPLICATION, **files}, edits)
 

@@ -18,7 +18,7 @@ from tests.real.conformance.scenario import (
     document,
 )
 from tests.support.argocd.server import IN_CLUSTER
-from tests.support.kubernetes.gitops import Files
+from tests.support.git import Files
 
 OWNERS = "apps/owners.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"

@@ -15,7 +15,7 @@ from tests.real.conformance.scenario import (
     deployment,
     document,
 )
-from tests.support.kubernetes.gitops import Files
+from tests.support.git import Files
 
 OWNERS = "cluster/owners.yaml"
 PREFIX = "kustomize.toolkit.fluxcd.io"

@@ -4,7 +4,7 @@ from typing import Any
 
 from tests.real.conformance.flux_scenarios import OWNERS, flux
 from tests.real.conformance.scenario import NS, Scenario, chart, config, crd, deployment, document
-from tests.support.kubernetes.gitops import Files
+from tests.support.git import Files
 
 KEEP = {"helm.sh/resource-policy": "keep"}
 

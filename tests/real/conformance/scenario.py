@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.support.kubernetes.gitops import Files
+from tests.support.git import Files
 
 NS = "own-namespace"
 """In a scenario's files, this text is replaced with the name of its namespace."""

@@ -3,7 +3,6 @@
 The controllers work on several scenarios at once, while the tests plan one after another.
 """
 
-import subprocess
 from collections.abc import Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -22,9 +21,9 @@ from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenario
 from tests.real.conformance.controllers import ArgoController, Controller, FluxController
 from tests.real.conformance.scenario import NS, URL, Json, Scenario
 from tests.real.conformance.servers import start_servers
-from tests.support.argocd.repository import GIT, Repository
+from tests.support.argocd.repository import Repository
+from tests.support.git import Files, run_git
 from tests.support.kubernetes.api_server import FindProgram
-from tests.support.kubernetes.gitops import Files
 
 SCENARIOS: Mapping[str, tuple[type[Controller], Scenario]] = {
     f"{prefix}-{name}": (controller, scenario)
@@ -98,8 +97,8 @@ class Run:
 def run_scenario(controller: Controller, scenario: Scenario) -> Run:
     folder = controller.repository
     folder.mkdir()
-    for command in (("init", "--quiet", "-b", "main"), ("remote", "add", "origin", controller.url)):
-        subprocess.run([*GIT, *command], cwd=folder, check=True)
+    run_git(folder, "init", "--initial-branch=main")
+    run_git(folder, "remote", "add", "origin", controller.url)
     base = commit(controller, {**scenario.files, **scenario.earlier})
     controller.bootstrap()
     if scenario.earlier:

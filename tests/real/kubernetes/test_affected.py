@@ -25,6 +25,7 @@ from tests.real.kubernetes.test_flux_and_argo_files import (
     application_set,
 )
 from tests.support.canary import assert_absent
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -32,7 +33,6 @@ from tests.support.kubernetes.gitops import (
     OVERLAY,
     SCALED,
     URL,
-    Files,
     Planner,
     describe_standing,
     list_changes,

@@ -14,12 +14,12 @@ from foretell.testing.agents import plan_until_done
 from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
 from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 from tests.support.canary import assert_absent
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     DEPLOYMENT,
     URL,
-    Files,
     Planner,
     describe_standing,
     list_changes,

@@ -8,6 +8,7 @@ import pytest
 from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
+from tests.support.git import commit_files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -16,7 +17,6 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     URL,
     Planner,
-    commit_files,
     list_changes,
     manifest,
 )

@@ -33,19 +33,17 @@ from tests.real.kubernetes.test_helm_remotes import (
     tools,
 )
 from tests.support.forges.git_server import serve_git
+from tests.support.git import Files, commit_files, write_files
 from tests.support.kubernetes.gitops import (
     CHART,
     DEPLOYMENT,
     OVERLAY,
     SCALED,
     URL,
-    Files,
     Planner,
-    commit_files,
     describe_standing,
     list_changes,
     manifest,
-    write_files,
 )
 
 __all__ = ["archive", "remote", "tools"]
@@ -59,8 +57,8 @@ def trust(planner: Planner) -> Planner:
 
 
 async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None:
-    commit_files(planner.folder / "acme/base", OVERLAY, "v1.0.0")
-    commit_files(planner.folder / "acme/base", SCALED, "v2.0.0")
+    commit_files(planner.folder / "acme/base", OVERLAY, tag="v1.0.0")
+    commit_files(planner.folder / "acme/base", SCALED, tag="v2.0.0")
     with serve_git(planner.folder) as url:
         first, second, branch = (
             {KUSTOMIZATION: f"resources: ['{url}/acme/base//overlays/production?ref={ref}']"}
@@ -90,7 +88,7 @@ def moving_repository(planner: Planner) -> Iterator[str]:
             number = next(numbers)
             text = DEPLOYMENT.replace("web:1", f"web:{number}")
             edits = {"base/web.yaml": text, "charts/web/templates/web.yaml": text}
-            commit_files(planner.folder / "acme/base", OVERLAY | CHART | edits, f"t{number}")
+            commit_files(planner.folder / "acme/base", OVERLAY | CHART | edits, tag=f"t{number}")
 
     with serve_git(planner.folder, commit) as url:
         yield f"{url}/acme/base"
@@ -287,7 +285,7 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
     remote.pages["/index.yaml"] = json.dumps({"entries": {"web": entries}}).encode()
     charts = "helmCharts: [{name: web, repo: '%s', version: '%s'}]"
     folder = planner.folder / "shop"
-    commit_files(folder, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, "base")
+    commit_files(folder, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, tag="base")
     monkeypatch.chdir(folder)
     programs = {"helm": real_program("helm4"), "kustomize": real_program("kustomize")}
     settings = make_settings(cache_dir=planner.folder / "c", data_dir=planner.folder, **programs)
@@ -341,7 +339,7 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
 
 
 async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -> None:
-    commit_files(planner.folder / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, "v1")
+    commit_files(planner.folder / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, tag="v1")
     with serve_git(planner.folder) as url:
 
         async def plan(files: Files, path: str, **config: object) -> Done:

@@ -30,10 +30,10 @@ from foretell.testing.agents import (
 )
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
+from tests.support.git import commit_files, write_files
 from tests.support.kubernetes.gitops import describe_standing
 
 CANARY = "canary-8d1f-secret"
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 
 DEPLOYMENT = """\
 apiVersion: apps/v1
@@ -71,28 +71,15 @@ class Charts:
     folder: Path
 
     def write(self, name: str, content: str) -> None:
-        path = self.folder / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(content)
+        write_files(self.folder, {name: content})
 
     def commit(self) -> Source:
-        subprocess.run([*GIT, "add", "-A"], cwd=self.folder, check=True)
-        subprocess.run([*GIT, "commit", "-qm", "x", "--allow-empty"], cwd=self.folder, check=True)
-        process = subprocess.run(
-            ["git", "rev-parse", "HEAD"],
-            cwd=self.folder,
-            check=True,
-            capture_output=True,
-            text=True,
-        )
-        return Source(str(self.folder), process.stdout.strip())
+        return Source(str(self.folder), commit_files(self.folder))
 
 
 @pytest.fixture
 def charts(tmp_path: Path) -> Charts:
     folder = tmp_path / "repository"
-    folder.mkdir()
-    subprocess.run(["git", "init", "-q", "-b", "main", str(folder)], check=True)
     charts = Charts(folder)
     charts.write("charts/web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")
     charts.write(

@@ -14,8 +14,9 @@ from foretell.system.sources import SourceTree
 from foretell.testing.agents import plan_until_done
 from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
+from tests.support.git import Files, write_files
 from tests.support.kubernetes.api_server import FindProgram
-from tests.support.kubernetes.gitops import CANARY, CHART, Files, Planner, write_files
+from tests.support.kubernetes.gitops import CANARY, CHART, Planner
 
 WEB = (
     "apiVersion: v2\nname: web\nversion: 1.0.0\n"

@@ -9,7 +9,8 @@ import pytest
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
 from foretell.testing.agents import plan_until_done
-from tests.support.kubernetes.gitops import CHART, URL, Files, Planner, manifest
+from tests.support.git import Files
+from tests.support.kubernetes.gitops import CHART, URL, Planner, manifest
 
 CRD = "CustomResourceDefinition"
 KEEP = {"helm.sh/resource-policy": "keep"}

@@ -15,12 +15,12 @@ from foretell.kubernetes.helmfile.cli import Build
 from foretell.model.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
+from tests.support.git import Files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
     OVERLAY,
     SCALED,
-    Files,
     Planner,
     describe_standing,
     list_changes,

@@ -11,7 +11,8 @@ from foretell.model.result import Done
 from tests.real.kubernetes.test_affected import README, assert_unaffected
 from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
-from tests.support.kubernetes.gitops import CANARY, CHART, Files, Planner, list_changes
+from tests.support.git import Files
+from tests.support.kubernetes.gitops import CANARY, CHART, Planner, list_changes
 
 MAIN = "environments/prod/main.jsonnet"
 LIBRARY = """function(name, data)

@@ -27,6 +27,7 @@ from foretell.testing.agents import (
 from foretell.text.yaml import dump
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
+from tests.support.git import commit_files, write_files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -34,10 +35,8 @@ from tests.support.kubernetes.gitops import (
     OVERLAY,
     SCALED,
     Planner,
-    commit_files,
     list_changes,
     manifest,
-    write_files,
 )
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
@@ -292,8 +291,8 @@ async def test_a_second_definition_does_not_hide_a_change(planner: Planner) -> N
 
 @pytest.mark.parametrize(("repository", "file"), [("fleet", "base/web.yaml"), ("other", "")])
 async def test_a_server_plans_two_versions_from_git(planner: Planner, repository, file) -> None:
-    commit_files(planner.folder / "acme/fleet", OVERLAY, "v1")
-    commit_files(planner.folder / "acme/fleet", SCALED, "v2")
+    commit_files(planner.folder / "acme/fleet", OVERLAY, tag="v1")
+    commit_files(planner.folder / "acme/fleet", SCALED, tag="v2")
     with serve_git(planner.folder) as url:
         config = {"path": "base", "repoURL": f"{url}/acme/fleet", "revision": "{{ version.tag }}"}
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))

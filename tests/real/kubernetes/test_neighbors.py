@@ -16,16 +16,9 @@ from foretell.testing.agents import plan_until_done
 from foretell.text.yaml import dump
 from tests.real.kubernetes.test_affected import count_runs, planner
 from tests.real.kubernetes.test_helm_remotes import FakeRemote, pack_chart, remote
+from tests.support.git import Files
 from tests.support.kubernetes.findings import workload
-from tests.support.kubernetes.gitops import (
-    CANARY,
-    CHART,
-    URL,
-    Files,
-    Planner,
-    describe_standing,
-    manifest,
-)
+from tests.support.kubernetes.gitops import CANARY, CHART, URL, Planner, describe_standing, manifest
 
 __all__ = ["planner", "remote"]
 

@@ -14,14 +14,8 @@ from foretell.kubernetes.helm.client import inspect_helm
 from foretell.kubernetes.helm.render import HelmInputs, HelmRenderer
 from foretell.model.result import Done
 from foretell.testing.agents import agent_tools
-from tests.support.kubernetes.gitops import (
-    URL,
-    Files,
-    Planner,
-    describe_standing,
-    manifest,
-    write_files,
-)
+from tests.support.git import Files, write_files
+from tests.support.kubernetes.gitops import URL, Planner, describe_standing, manifest
 
 ROOT = "cluster/root.yaml"
 SOURCE = {"kind": "GitRepository", "name": "flux-system", "namespace": "default"}

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.kubernetes.gitops import CHART, URL, Files, Planner, manifest
+from tests.support.git import Files
+from tests.support.kubernetes.gitops import CHART, URL, Planner, manifest
 
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 FLUX = {"cluster/app.yaml": manifest("Kustomization", "app", path="app", sourceRef=SOURCE)}

@@ -25,7 +25,8 @@ from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.settings import Settings
 from foretell.testing.agents import agent_tools
-from tests.support.kubernetes.gitops import CANARY, URL, Planner, manifest, write_files
+from tests.support.git import write_files
+from tests.support.kubernetes.gitops import CANARY, URL, Planner, manifest
 
 Object = dict[str, Any]
 CHECKS = (Check.REFUSED, Check.REFUSED_PODS, Check.NOT_CHECKED, Check.IMMUTABLE_FIELD)

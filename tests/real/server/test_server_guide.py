@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 
 from tests.support.canary import assert_absent
-from tests.support.forges.ci_jobs import SUBMODULE, Branches
+from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.git import SUBMODULE
 from tests.support.kubernetes.gitops import CANARY
 from tests.support.server.database import dump_database
 from tests.support.server.live_server import LiveServer, read_code_block, run_server

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.support.canary import assert_absent
-from tests.support.forges.ci_jobs import SUBMODULE, Edits
+from tests.support.git import SUBMODULE, Files
 from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.database import dump_database
 from tests.support.server.hosted_repository import (
@@ -43,7 +43,7 @@ async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[Hos
     assert_absent(CANARY, dump_database(database) + str(shop.server.github.calls))
 
 
-async def conclude(shop: HostedRepository, edits: Edits) -> str | None:
+async def conclude(shop: HostedRepository, edits: Files) -> str | None:
     pull = await shop.open(edits)
     return (await shop.wait_for_check(pull.sha)).conclusion
 
@@ -90,7 +90,7 @@ async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedR
     ],
     ids=["plain", "random", "masked", "submodule"],
 )
-async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Edits) -> None:
+async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Files) -> None:
     assert await conclude(shop, edits) == "failure"
 
 

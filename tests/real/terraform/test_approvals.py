@@ -27,6 +27,7 @@ from tests.support.forges.ci_jobs import (
     read_component,
     write_event,
 )
+from tests.support.git import commit_files, run_git, write_files
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
 from tests.support.services.gitlab import FakeGitlab
@@ -82,19 +83,13 @@ class Repository:
         return f'terraform {{\n backend "local" {{\n {settings}\n }}\n}}\n'
 
     def write(self, files: dict[str, str]) -> None:
-        for name, text in files.items():
-            Path(name).parent.mkdir(parents=True, exist_ok=True)
-            Path(name).write_text(text)
+        write_files(Path.cwd(), files)
 
     def commit(self, files: dict[str, str]) -> str:
-        self.write(files)
-        self.git("add", ".")
-        self.git("commit", "--allow-empty", "-qm", "change")
-        return self.git("rev-parse", "HEAD")
+        return commit_files(Path.cwd(), files)
 
     def git(self, *arguments: str) -> str:
-        command = ["git", "-c", "user.name=a", "-c", "user.email=a@example.com", *arguments]
-        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+        return run_git(Path.cwd(), *arguments)
 
     def run(self, line: str, code: int = 0) -> str:
         actual_code, (out, err) = run(line.split()), self.capfd.readouterr()

@@ -12,6 +12,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
+from tests.support.git import commit_files, run_git
 
 SECRET = "S3cr3t-Value-42"
 INVENTORY = """\
@@ -57,7 +58,7 @@ def repository(
     structlog.reset_defaults()
     folder = tmp_path / "shop"
     (folder / "infra" / "eu").mkdir(parents=True)
-    subprocess.run(["git", "init", "-q"], cwd=folder, check=True)
+    run_git(folder, "init")
     with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder_name:
         Path(folder_name).chmod(0o755)
         for name, value in {
@@ -75,11 +76,7 @@ def repository(
 
 
 def commit(folder: Path, inventory: str, main: str) -> None:
-    (folder / "inventory.yaml").write_text(inventory)
-    (folder / "infra" / "eu" / "main.tf").write_text(main)
-    author = ("-c", "user.name=Tester", "-c", "user.email=tester@example.com")
-    for arguments in (["add", "."], [*author, "commit", "-qm", "inventory"]):
-        subprocess.run(["git", *arguments], cwd=folder, check=True)
+    commit_files(folder, {"inventory.yaml": inventory, "infra/eu/main.tf": main})
 
 
 POLICY = """\

@@ -37,7 +37,7 @@ remote_state {
 """
 
 
-@dataclass(frozen=True)
+@dataclass
 class Units(StackRepository):
     capsys: pytest.CaptureFixture[str]
 

@@ -1,16 +1,13 @@
 """A git repository for Argo CD with a plain folder, a chart, kustomize and Applications."""
 
-import subprocess
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from tests.support.argocd.server import IN_CLUSTER
-
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
+from tests.support.git import GitRepository
 
 CONFIG_MAP = (
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{color: {color}}}\n"
@@ -41,33 +38,16 @@ FILES: Mapping[str, str] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Repository:
+class Repository(GitRepository):
     """A git repository. Argo CD clones it from `address`."""
-
-    folder: Path
 
     @property
     def address(self) -> str:
         return f"file://{self.folder}"
 
-    def write(self, name: str, content: str) -> None:
-        path = self.folder / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(content)
-
-    def commit(self) -> str:
-        """Commit everything in the folder, and return the hash."""
-        for command in (("add", "--all"), ("commit", "--quiet", "--allow-empty", "-m", "next")):
-            subprocess.run([*GIT, *command], cwd=self.folder, check=True, capture_output=True)
-        process = subprocess.run(
-            [*GIT, "rev-parse", "HEAD"], cwd=self.folder, check=True, capture_output=True, text=True
-        )
-        return process.stdout.strip()
-
     def switch(self, branch: str) -> None:
         """Switch to a branch. A new one starts at the last commit."""
-        subprocess.run([*GIT, "checkout", "--quiet", "-B", branch], cwd=self.folder, check=True)
+        self.git("checkout", "-B", branch)
 
     def source(self, path: str, **overrides: Any) -> dict[str, Any]:
         return {"repoURL": self.address, "path": path, "targetRevision": "main", **overrides}
@@ -81,12 +61,8 @@ class Repository:
 
 def make_repository(folder: Path) -> Repository:
     """Create a repository with `FILES` on the branch main."""
-    folder.mkdir()
-    subprocess.run([*GIT, "init", "--quiet", "-b", "main"], cwd=folder, check=True)
     repository = Repository(folder)
-    for name, content in FILES.items():
-        repository.write(name, content)
-    repository.commit()
+    repository.commit(FILES)
     return repository
 
 

@@ -13,11 +13,11 @@ from tests.support.everyday.routes import URL
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
-    Edits,
     make_github,
     make_github_variables,
     write_event,
 )
+from tests.support.git import Files
 from tests.support.services.github import serve_github
 
 
@@ -66,7 +66,7 @@ class Shop:
     monkeypatch: pytest.MonkeyPatch
     capsys: pytest.CaptureFixture[str]
 
-    def propose(self, files: Edits, edits: Edits, upstream: Edits | None = None) -> Branches:
+    def propose(self, files: Files, edits: Files, upstream: Files | None = None) -> Branches:
         """Make the repository, and enter it. The target branch's last commit is `upstream`."""
         branches = Branches(self.folder / "shop", files, {}, upstream or {})
         branches.git("remote", "add", "origin", URL)

@@ -2,40 +2,28 @@
 
 import json
 import re
-import subprocess
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from foretell.system.clock import SystemClock
+from tests.support.git import Files, GitRepository
 from tests.support.paths import ROOT
 from tests.support.services import gitlab
 from tests.support.services.github import FakeGithub
 
 GITHUB_TOKEN = "ghs_canary"
-SUBMODULE = "<submodule>"
-Edits = Mapping[str, str | Path | None]
-"""The new text of each path, or SUBMODULE. A path is the target of a link, and None deletes it."""
 
 
-class Branches:
+class Branches(GitRepository):
     """The branch `feature` with `changes`, and `main`, which got `upstream` in the meantime.
 
     The merge of both branches is checked out.
     """
 
-    def __init__(
-        self,
-        folder: Path,
-        files: Edits,
-        changes: Edits,
-        upstream: Edits,
-    ) -> None:
-        self.folder = folder
-        folder.mkdir()
-        self.git("init", "-b", "main")
+    def __init__(self, folder: Path, files: Files, changes: Files, upstream: Files) -> None:
+        super().__init__(folder)
         self.merge_base = self.commit(files)
         self.main = self.commit(upstream)
         self.git("update-ref", "refs/remotes/origin/main", self.main)
@@ -44,30 +32,6 @@ class Branches:
         self.git("checkout", "-b", "merge", "main")
         self.git("merge", "--no-edit", "feature")
         self.merge = self.git("rev-parse", "HEAD")
-
-    def git(self, *arguments: str) -> str:
-        """Run git and return its output."""
-        author = ("-c", "user.name=Tester", "-c", "user.email=tester@example.com")
-        command = ["git", "-C", str(self.folder), *author, *arguments]
-        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-
-    def commit(self, files: Edits) -> str:
-        """Commit the files to the branch that is checked out, and return the commit."""
-        for name, content in files.items():
-            path = self.folder / name
-            if path.exists() and not isinstance(content, str):
-                self.git("rm", "-r", name)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            if isinstance(content, Path):
-                path.symlink_to(content)
-            elif content == SUBMODULE:
-                path.mkdir()
-                self.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},{name}")
-            elif content is not None:
-                path.write_text(content)
-        self.git("add", ".")
-        self.git("commit", "--allow-empty", "-m", f"change {', '.join(files)}")
-        return self.git("rev-parse", "HEAD")
 
 
 def make_github(head: str) -> FakeGithub:

@@ -1,8 +1,7 @@
 """Plan two versions of a repository with the agents `kustomize` and `manifests`."""
 
 import json
-import subprocess
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import mkdtemp
@@ -15,11 +14,10 @@ from foretell.model.doubt import describe_doubts
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
 from foretell.testing.agents import make_context, make_side, plan_until_done
+from tests.support.git import Files, write_files
 
 CANARY = "canary-51c7-secret"
 URL = "https://git.example.test/acme/fleet.git"
-Files = Mapping[str, str | Path | None]
-"""The text of each file. A path is the target of a link, and None deletes the file."""
 
 DEPLOYMENT = """\
 apiVersion: apps/v1
@@ -69,24 +67,6 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
 def describe_standing(done: Done) -> str:
     """Return what a report says under "About this plan"."""
     return "\n".join(describe_doubts(doubt for doubt in done.doubts if doubt.is_standing))
-
-
-def write_files(folder: Path, files: Files) -> None:
-    for name, content in files.items():
-        if content is not None:
-            path = folder / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            if isinstance(content, Path):
-                path.symlink_to(content)
-            else:
-                path.write_text(content)
-
-
-def commit_files(folder: Path, files: Files, tag: str) -> None:
-    write_files(folder, files)
-    git = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
-    for arguments in (["init", "-b", "main"], ["add", "-A"], ["commit", "-m", tag], ["tag", tag]):
-        subprocess.run([*git, *arguments], cwd=folder, check=True, capture_output=True)
 
 
 def list_changes(done: Done) -> list[str]:

@@ -11,9 +11,10 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.support.forges.ci_jobs import Branches, Edits
+from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.git import Files
 from tests.support.server.live_server import LiveServer, run_server
 from tests.support.services.github.models import Check
 from tests.support.waiting import TIMEOUT
@@ -75,29 +76,29 @@ class HostedRepository:
         path = f"{WEB}/targets/production/eu/current"
         (await self.server.client.put(path, json=version)).raise_for_status()
 
-    def commit_to_main(self, edits: Edits) -> str:
+    def commit_to_main(self, edits: Files) -> str:
         self.branches.git("checkout", "main")
         return self.branches.commit(edits)
 
-    def commit_to_branch(self, name: str, edits: Edits) -> str:
+    def commit_to_branch(self, name: str, edits: Files) -> str:
         """Commit the edits to a new branch from main."""
         self.branches.git("checkout", "-b", name, "main")
         sha = self.branches.commit(edits)
         self.branches.git("checkout", "main")  # the repository's HEAD is its default branch
         return sha
 
-    def propose(self, edits: Edits, **fields: Any) -> Pull:
+    def propose(self, edits: Files, **fields: Any) -> Pull:
         """Return the next pull request, without opening it. `fields` are those of `Pull`."""
         number = len(self.server.github.pulls) + 1
         sha = self.commit_to_branch(f"pr-{number}", edits)
         return Pull(number=number, sha=sha, **fields)
 
-    async def open(self, edits: Edits, **fields: Any) -> Pull:
+    async def open(self, edits: Files, **fields: Any) -> Pull:
         pull = self.propose(edits, **fields)
         await self.announce(pull, "opened")
         return pull
 
-    async def amend(self, pull: Pull, edits: Edits) -> None:
+    async def amend(self, pull: Pull, edits: Files) -> None:
         """Force-push the pull request as one commit with a new message."""
         git = self.branches.git
         git("checkout", f"pr-{pull.number}")
@@ -182,7 +183,7 @@ class HostedRepository:
 
 @asynccontextmanager
 async def host_repository(
-    database: str, directory: Path, files: Edits, **settings: Any
+    database: str, directory: Path, files: Files, **settings: Any
 ) -> AsyncIterator[HostedRepository]:
     """Run a server without an inventory, for a repository that has `files` on main."""
     branches = Branches(directory / "shop", files, {}, {})

@@ -1,7 +1,6 @@
 """A stand-in for HCP Terraform with one workspace, and contexts for planning it."""
 
 import asyncio
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -15,6 +14,7 @@ from foretell.system.settings import make_settings
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.testing.agents import FakeRateLimiter, agent_tools, make_context, make_side
 from foretell.testing.clock import ManualClock
+from tests.support.git import commit_files, run_git
 from tests.support.services.in_process import call_in_process
 from tests.support.services.terraform_cloud.server import FakeTerraformCloud
 from tests.support.services.terraform_cloud.state import Access, Script, Workspace
@@ -139,21 +139,13 @@ def make_repository(folder: Path) -> str:
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(content)
-    git(folder, "init", "--quiet", "--initial-branch=main")
+    run_git(folder, "init", "--quiet", "--initial-branch=main")
     return commit(folder)
 
 
 def commit(folder: Path) -> str:
-    git(folder, "add", "--all", "--force")
-    git(folder, "-c", "user.name=t", "-c", "user.email=t@t", "commit", "--quiet", "-m", "m")
-    return git(folder, "rev-parse", "HEAD")
-
-
-def git(folder: Path, *arguments: str) -> str:
-    process = subprocess.run(
-        ["git", "-C", str(folder), *arguments], check=True, capture_output=True, text=True
-    )
-    return process.stdout.strip()
+    run_git(folder, "add", "--all", "--force")
+    return commit_files(folder)
 
 
 @asynccontextmanager

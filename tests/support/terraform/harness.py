@@ -12,8 +12,8 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.testing.agents import make_context, make_side
+from tests.support.git import commit_files
 
-GIT = ("git", "-c", "user.name=t", "-c", "user.email=t@example.test")
 BACKEND = 'terraform {\n  backend "local" {}\n}\n'
 
 
@@ -46,14 +46,7 @@ class TerraformHarness:
         path.write_text((BACKEND if name.endswith("main.tf") else "") + text)
 
     def commit(self) -> str:
-        if not (self.repository / ".git").exists():
-            subprocess.run(["git", "init", "-qb", "main", str(self.repository)], check=True)
-        for command in (["add", "-A"], ["commit", "-qm", "x", "--allow-empty"]):
-            subprocess.run([*GIT, *command], cwd=self.repository, check=True)
-        process = subprocess.run(
-            ["git", "rev-parse", "HEAD"], cwd=self.repository, check=True, capture_output=True
-        )
-        return process.stdout.decode().strip()
+        return commit_files(self.repository)
 
     def run_program(self, *arguments: str, cwd: Path) -> int:
         return self._run(arguments, cwd).returncode

@@ -11,12 +11,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.git import GitRepository
+
 STACKS = ("network", "database", "app", "dns")
 """In an order in which they can be applied."""
 ENVIRONMENTS = ("dev", "staging", "prod")
 PASSWORD = "canary-Zq81-old"
 NETWORK_MODULE = "modules/network/main.tf"
-_GIT = ("git", "-c", "user.name=Tester", "-c", "user.email=tester@example.com")
 _MODULES = {
     NETWORK_MODULE: f"""\
 locals {{
@@ -96,17 +97,15 @@ deployments: [{name: network}, {name: database}, {name: app}, {name: dns}]
 """
 
 
-@dataclass(frozen=True)
-class StackRepository:
+@dataclass
+class StackRepository(GitRepository):
     """The git repository `folder`. Its local states are in `states`, outside of it."""
 
-    folder: Path
     states: Path
 
     def create(self, environments: Sequence[str] = ENVIRONMENTS, config: str = "") -> None:
         """Commit the stacks on `main`. `config` is one more line of the agent's config."""
         self.write_stacks(environments)
-        self.git("init", "-qb", "main")
         names = ", ".join(f"{{name: {name}}}" for name in environments)
         inventory = _INVENTORY.replace("ENVIRONMENTS", names).replace("CONFIG", f"      {config}")
         self.write("inventory.yaml", inventory)
@@ -125,23 +124,6 @@ class StackRepository:
         header = _HEADER.replace("ENVIRONMENT", environment).replace("STATES", str(self.states))
         for stack, body in _BODIES.items():
             self.write(f"live/{environment}/{stack}/main.tf", header.replace("STACK", stack) + body)
-
-    def write(self, name: str, text: str) -> None:
-        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.folder / name).write_text(text)
-
-    def replace(self, name: str, old: str, new: str) -> None:
-        text = (self.folder / name).read_text()
-        assert old in text
-        self.write(name, text.replace(old, new))
-
-    def commit(self) -> str:
-        self.git("add", "-A")
-        self.git("commit", "-qm", "change", "--allow-empty")
-        return self.git("rev-parse", "HEAD")
-
-    def git(self, *arguments: str) -> str:
-        return subprocess.check_output([*_GIT, *arguments], cwd=self.folder, text=True).strip()
 
     def run(self, program: Path, stack: str, *arguments: str) -> bytes:
         """Run Terraform or OpenTofu in the folder of a stack, such as `dev/network`."""

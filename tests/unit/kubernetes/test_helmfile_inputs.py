@@ -4,7 +4,7 @@ import pytest
 
 from foretell.kubernetes.helmfile.inputs import add_named_inputs, add_possible_inputs
 from foretell.system.reads import Reads
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import write_files
 
 FILES = {
     "boot/crds.yaml": "bases: [default.yaml]\nreleases: [{name: gateway}]",

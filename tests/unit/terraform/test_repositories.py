@@ -1,6 +1,5 @@
 """Which commit of a repository is planned, and whether that's allowed."""
 
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from foretell.system.sources import AllowedLocations
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_context, make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path
+from tests.support.git import commit_files
 
 PLAN = PlanId("p-1")
 
@@ -104,24 +104,14 @@ async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
 def repository(tmp_path: Path) -> Path:
     """Create a repository acme/infra with one commit."""
     folder = tmp_path / "acme" / "infra"
-    folder.mkdir(parents=True)
-    subprocess.run(["git", "init", "-qb", "main", str(folder)], check=True)
-    add_commit(folder)
+    commit_files(folder)
     return folder
-
-
-def add_commit(repository: Path) -> str:
-    identity = ("-c", "user.name=t", "-c", "user.email=t@t.test")
-    git = ("git", "-C", str(repository), *identity)
-    subprocess.run([*git, "commit", "-qm", "x", "--allow-empty"], check=True)
-    head = subprocess.run([*git, "rev-parse", "HEAD"], check=True, capture_output=True, text=True)
-    return head.stdout.strip()
 
 
 async def test_the_head_counts_only_for_its_own_repository(
     tmp_path: Path, repository: Path
 ) -> None:
-    deployed, proposed = add_commit(repository), add_commit(repository)
+    deployed, proposed = commit_files(repository), commit_files(repository)
     side = make_side({}, tag=deployed)
     for name, sha in (("infra", proposed), ("web", deployed)):
         head = CommitRef("acme", name, proposed, 7)
@@ -138,7 +128,7 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     first = await check_out(
         repositories, RepositoryLocation(url), PLAN, make_side({}, resource={"id": "1"}), None
     )
-    newer = add_commit(repository)
+    newer = commit_files(repository)
     second = await check_out(
         repositories, RepositoryLocation(url), PLAN, make_side({}, resource={"id": "2"}), None
     )
@@ -149,7 +139,7 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
 
 
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
-    older, newer = add_commit(repository), add_commit(repository)
+    older, newer = commit_files(repository), commit_files(repository)
     side = make_side({}, source=Source(str(repository), older))
     repositories = make_repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):

@@ -21,7 +21,8 @@ from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.yaml import dump
 from tests.support.argocd.steps import run_step
 from tests.support.canary import assert_absent
-from tests.support.kubernetes.gitops import CANARY, URL, write_files
+from tests.support.git import write_files
+from tests.support.kubernetes.gitops import CANARY, URL
 
 CLUSTERS = (
     ArgoCluster("EU_1", "https://eu", "shop", {"stage": "prod"}, {"team": "red"}),

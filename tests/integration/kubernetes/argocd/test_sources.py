@@ -24,7 +24,8 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.text.yaml import dump
 from tests.support.argocd.steps import run_step
-from tests.support.kubernetes.gitops import DEPLOYMENT, URL, Files, write_files
+from tests.support.git import Files, write_files
+from tests.support.kubernetes.gitops import DEPLOYMENT, URL
 
 CHART = {"app/Chart.yaml": ""}
 OVERLAY = {

@@ -32,7 +32,7 @@ from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_side
 from foretell.text.urls import Url, parse_url_or_path
 from tests.integration.kubernetes.argocd.test_tls import certificate
-from tests.support.kubernetes.gitops import write_files
+from tests.support.git import write_files
 
 __all__ = ["certificate"]
 CANARY = "canary-90d2-secret"

@@ -25,6 +25,7 @@ from foretell.terraform.cloud.invocation import CreatedRuns
 from foretell.terraform.cloud.run import make_message_prefix
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
+from tests.support.git import run_git
 from tests.support.services.in_process import call_in_process
 from tests.support.services.terraform_cloud.archivist import OBJECTS
 from tests.support.services.terraform_cloud.faults import Failure, Fault
@@ -34,7 +35,6 @@ from tests.support.terraform.cloud_harness import (
     UPDATE_PLAN,
     TerraformCloudHarness,
     commit,
-    git,
     make_change,
     make_plan_json,
     make_redacted_plan,
@@ -272,7 +272,7 @@ async def test_a_server_refuses_commits_outside_of_branches(tmp_path: Path) -> N
             )[0],
             Done,
         )
-        git(harness.repository, "checkout", "--quiet", "--detach")
+        run_git(harness.repository, "checkout", "--quiet", "--detach")
         (harness.repository / "main.tf").write_text("# a stranger's\n")
         fork = commit(harness.repository)
         with pytest.raises(AgentRejected, match="may come from a fork"):

@@ -37,6 +37,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
+from tests.support.git import run_git
 from tests.support.terraform.faults import KEY, SECRET, write_fake
 from tests.support.waiting import TIMEOUT, skip_time
 
@@ -404,11 +405,11 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
 async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
     ours = tmp_path / "acme" / "infra"
     ours.mkdir(parents=True)
-    git(ours, "init", "-q", "-b", "main")
-    git(ours, "commit", "-qm", "ours", "--allow-empty")
-    git(ours, "checkout", "-q", "--detach")
-    git(ours, "commit", "-qm", "a fork's", "--allow-empty")
-    fork, tip = git(ours, "rev-parse", "HEAD"), git(ours, "rev-parse", "main")
+    run_git(ours, "init", "-q", "-b", "main")
+    run_git(ours, "commit", "-qm", "ours", "--allow-empty")
+    run_git(ours, "checkout", "-q", "--detach")
+    run_git(ours, "commit", "-qm", "a fork's", "--allow-empty")
+    fork, tip = run_git(ours, "rev-parse", "HEAD"), run_git(ours, "rev-parse", "main")
     settings = make_settings(
         terraform=write_fake(tmp_path / "bin"),
         cache_dir=tmp_path / "cache",
@@ -423,14 +424,6 @@ async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
             await agent.plan(replace(context, head=head), None)
         outcome = await agent.plan(replace(context, head=replace(head, sha=tip)), None)
     assert isinstance(outcome, Done)
-
-
-def git(folder: Path, *arguments: str) -> str:
-    author = ("-c", "user.name=t", "-c", "user.email=t@example.test")
-    process = subprocess.run(
-        ["git", *author, *arguments], cwd=folder, check=True, capture_output=True
-    )
-    return process.stdout.decode().strip()
 
 
 async def test_mask_names_of_the_inventory_apply(harness: TerraformHarness) -> None:

@@ -1,0 +1,98 @@
+"""Write files and commit them to git repositories."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+SUBMODULE = "<submodule>"
+
+Files = Mapping[str, str | Path | None]
+"""The content of each path: its text, SUBMODULE, a symbolic link's target, or None if deleted."""
+
+_CONFIG = (
+    *("-c", "user.name=Tester"),
+    *("-c", "user.email=tester@example.com"),
+    *("-c", "maintenance.auto=false"),  # otherwise each commit starts two more processes
+)
+
+
+def run_git(directory: Path, *arguments: str) -> str:
+    """Run git without the developer's own configuration, and return its stripped output."""
+    process = subprocess.run(
+        ["git", *_CONFIG, *arguments],
+        cwd=directory,
+        env=os.environ | {"GIT_CONFIG_GLOBAL": os.devnull},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert process.returncode == 0, process.stderr
+    return process.stdout.strip()
+
+
+def write_files(directory: Path, files: Files) -> None:
+    """Create, replace or delete files. SUBMODULE requires `directory` to be a repository."""
+    for name, content in files.items():
+        path = directory / name
+        if not isinstance(content, str):
+            _remove(path)
+        if content is None:
+            continue
+
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(content, Path):
+            path.symlink_to(content)
+        elif content == SUBMODULE:
+            path.mkdir()
+            run_git(directory, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},{name}")
+        else:
+            path.write_text(content)
+
+
+def _remove(path: Path) -> None:
+    if path.is_symlink() or path.is_file():
+        path.unlink()
+    elif path.is_dir():
+        shutil.rmtree(path)
+
+
+def commit_files(directory: Path, files: Files | None = None, *, tag: str | None = None) -> str:
+    """Write `files`, commit the whole work tree, and return the commit's SHA.
+
+    If `directory` isn't a repository yet, it becomes one, with the branch `main`.
+    """
+    if not (directory / ".git").exists():
+        directory.mkdir(parents=True, exist_ok=True)
+        run_git(directory, "init", "--initial-branch=main")
+
+    write_files(directory, files or {})
+    run_git(directory, "add", "--all")
+    run_git(directory, "commit", "--allow-empty", "--message=Change files")
+    if tag is not None:
+        run_git(directory, "tag", tag)
+    return run_git(directory, "rev-parse", "HEAD")
+
+
+@dataclass
+class GitRepository:
+    """A work tree. The first commit initializes it."""
+
+    folder: Path
+
+    def git(self, *arguments: str) -> str:
+        return run_git(self.folder, *arguments)
+
+    def write(self, name: str, text: str) -> None:
+        write_files(self.folder, {name: text})
+
+    def replace(self, name: str, old: str, new: str) -> None:
+        """Replace text in a file, and fail if the file doesn't contain it."""
+        text = (self.folder / name).read_text()
+        assert old in text
+        self.write(name, text.replace(old, new))
+
+    def commit(self, files: Files | None = None) -> str:
+        return commit_files(self.folder, files)
