@@ -95,10 +95,10 @@ test-aws: setup ## take a pull request through Gitea to moto, with the real AWS 
 	$(UV) venv --quiet --allow-existing --python $(PYTHON) .venv/moto
 	$(UV) pip install --quiet --python .venv/moto/bin/python 'moto[server]==5.2.7'
 	$(BIN)/python tests/support/tools/build.py gitea tofu
-	$(BIN)/pytest -q tests/aws/scenario.py
+	$(BIN)/pytest -q tests/real/aws/scenario.py
 
 check-providers: setup ## check the tables of Terraform findings against the real providers' schemas
-	$(BIN)/pytest -q tests/aws/schemas.py
+	$(BIN)/pytest -q tests/real/aws/schemas.py
 
 bench: setup ## run the benchmarks and print ratios
 	$(BIN)/python -m bench
@@ -133,7 +133,7 @@ lock: setup ## update the versions in requirements.lock
 
 pin-programs: setup ## write the checksums for the versions in programs.json
 	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/support/tools/programs.json \
-		tests/aws/providers.json
+		tests/real/aws/providers.json
 
 clean: ## remove the environment and caches
 	rm -rf .venv .uv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .schemathesis dist site

@@ -22,8 +22,8 @@ from typing import Any
 import httpx
 import psycopg
 
-from tests.real.cli.test_everyday_cases import claim
 from tests.support.everyday.server import FLEET
+from tests.support.everyday.sources import claim
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import SECRET, Pull, send_event

@@ -41,3 +41,11 @@ def test_no_two_public_classes_have_the_same_name() -> None:
     texts = (path.read_text() for path in (ROOT / "src").rglob("*.py"))
     names = Counter(name for text in texts for name in re.findall(r"(?m)^class ([A-Z]\w*)", text))
     assert [name for name, count in names.items() if count > 1] == []
+
+
+def test_no_module_imports_a_test_module() -> None:
+    pattern = r"(from|import) tests\S*(\.| import )(test_|conftest)"
+    command = ["git", "grep", "--untracked", "-nE", pattern, "--", "*.py"]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+    assert result.returncode == 1, f"move the shared code to tests/support:\n{result.stdout}"

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import io
-import json
 import os
 import subprocess
 import sys
@@ -16,31 +15,17 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.integration.kubernetes.helm.test_pull import BASIC, CANARY, Server, serve
 from tests.support.forges.act import STAND_INS
+from tests.support.forges.cached_chart import MAIN, PULL, publish_chart
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github, make_github_variables
 from tests.support.forges.workflows import ACTION
+from tests.support.helm.chart_server import BASIC, CANARY, serve
 from tests.support.paths import ROOT
 from tests.support.services.github import FakeGithub, Fault, serve_github
 
 STEPS = {
     step.get("id") or step.get("uses", "").split("@")[0]: step for step in ACTION["runs"]["steps"]
 }
-MAIN, PULL = "refs/heads/main", "refs/pull/7/merge"
-
-
-def publish_chart(server: Server, name: str) -> dict[str, str]:
-    """Serve a chart `part`, and return the files of a chart in the folder `name` that needs it."""
-    package, text = io.BytesIO(), f"{{apiVersion: v2, name: part, version: 1.0.0}} # {name}"
-    with tarfile.open(fileobj=package, mode="w:gz") as archive:
-        member = tarfile.TarInfo("part/Chart.yaml")
-        member.size = len(text)
-        archive.addfile(member, io.BytesIO(text.encode()))
-    index = {"entries": {"part": [{"version": "1.0.0", "urls": ["part.tgz"]}]}}
-    server.pages |= {"/index.yaml": json.dumps(index).encode(), "/part.tgz": package.getvalue()}
-    dependency = {"name": "part", "version": "1.0.0", "repository": server.url}
-    chart = {"apiVersion": "v2", "name": name, "version": "1.0.0", "dependencies": [dependency]}
-    return {f"{name}/Chart.yaml": yaml.safe_dump(chart), f"{name}/templates/NOTES.txt": ""}
 
 
 @dataclass

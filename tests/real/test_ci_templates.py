@@ -10,10 +10,9 @@ from pathlib import Path
 import pytest
 
 from foretell.system.http_server import serve_app
-from tests.integration.kubernetes.helm.test_pull import serve
-from tests.real.test_action_cache import MAIN, publish_chart
 from tests.support.canary import assert_absent
 from tests.support.forges.act import DebianRunner, Runner
+from tests.support.forges.cached_chart import MAIN, publish_chart
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     Branches,
@@ -24,6 +23,7 @@ from tests.support.forges.ci_jobs import (
     write_event,
 )
 from tests.support.forges.workflows import read_documented_workflow
+from tests.support.helm.chart_server import serve
 from tests.support.services.github import serve_github
 from tests.support.services.gitlab import FakeGitlab
 from tests.support.tools.image import Image

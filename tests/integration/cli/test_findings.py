@@ -16,18 +16,11 @@ from foretell.kubernetes.findings.collect import collect_findings
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import make_commit_check
 from foretell.system.tree import WORKTREE
+from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.forges.ci_jobs import Branches
 from tests.support.git import run_git
 from tests.support.kubernetes.gitops import URL, manifest
 
-INVENTORY = f"""
-jobAgents: [{{name: manifests, type: manifests}}]
-environments: [{{name: production}}]
-resources: [{{identifier: eu-1}}]
-deployments:
-  - name: Fleet
-    jobAgentConfig: {{path: cluster, applicationRows: true, repoAliases: ["{URL}"]}}
-"""
 SERVICE = manifest("Service", "cart", spec={"clusterIP": "10.0.0.1"})
 INGRESS = """\
 apiVersion: networking.k8s.io/v1
@@ -35,16 +28,6 @@ kind: Ingress
 metadata: {name: edge}
 spec: {defaultBackend: {service: {name: cart}}}
 """
-
-
-def application(name: str) -> str:
-    return manifest(
-        "Application",
-        name,
-        source={"repoURL": URL, "path": name},
-        destination={"name": "in-cluster", "namespace": "store"},
-        syncPolicy={"automated": {"prune": True}},
-    )
 
 
 FILES = {

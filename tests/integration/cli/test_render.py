@@ -8,7 +8,7 @@ import structlog
 import yaml
 
 from foretell.cli.app import run
-from tests.integration.cli.test_findings import INVENTORY, application
+from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import Branches
 from tests.support.kubernetes.gitops import CANARY, manifest

@@ -2,29 +2,23 @@
 
 import json
 import pickle
-from collections.abc import Callable
 from pathlib import Path
-from tempfile import mkdtemp
 from typing import Any
 
 import pytest
 import yaml
 
 from foretell.discovery.revisions import (
-    RepositoryOrigin,
-    RepositoryRevision,
     RevisionInventories,
-    find_inventory,
-    read_inventories,
 )
 from foretell.errors import AgentRejected
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.check import find_targets
 from foretell.model.context import Source
+from tests.support.discovery import Discover
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, OVERLAY, URL, manifest
 
-Discover = Callable[..., RevisionInventories]
 FLUX_SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 LISTED = """\
 jobAgents: [{name: helm, type: helm, config: {chart: charts/web}}]
@@ -32,22 +26,6 @@ environments: [{name: production}]
 resources: [{identifier: eu-1}]
 deployments: [{name: Shop}]
 """
-
-
-@pytest.fixture
-def discover(tmp_path: Path) -> Discover:
-    def read(
-        files: Files, edits: Files | None = None, url: str = URL, **options: Any
-    ) -> RevisionInventories:
-        revisions = []
-        for name, content in (("base", files), ("head", {**files, **(edits or {})})):
-            folder = Path(mkdtemp(dir=tmp_path))
-            write_files(folder, content)
-            revisions.append(RepositoryRevision(name, folder, find_inventory(folder)))
-        origin = RepositoryOrigin(url, folder_name="shop")
-        return read_inventories(revisions[0], revisions[1], origin, **options)
-
-    return read
 
 
 def list_targets(loaded: LoadedInventory) -> dict[str, str]:

@@ -9,21 +9,8 @@ from foretell.discovery.revisions import RepositoryOrigin, discover_repository
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.terraform.graph.units import Unit, read_unit
+from tests.support.discovery import ATLANTIS, BACKEND, SIZE
 from tests.support.git import write_files
-
-BACKEND = 'terraform {\n  backend "s3" {}\n}\nvariable "size" {}\n'
-SIZE = "size = 1"
-ATLANTIS = """\
-projects:
-  - {name: eu, dir: ./db, workflow: own}
-  - {name: us, dir: db, workspace: america, workflow: own}
-workflows:
-  own:
-    plan:
-      steps:
-        - init: {extra_args: ["-backend-config=key=$PROJECT_NAME"]}
-        - plan: {extra_args: [-var-file, "../settings/${PROJECT_NAME}.tfvars", "-var 'a=b c'"]}
-"""
 
 
 def list_stacks(

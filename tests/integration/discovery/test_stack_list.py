@@ -12,12 +12,10 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
-from tests.integration.discovery.test_discovery import Discover, discover
-from tests.integration.discovery.test_root_modules import ATLANTIS, BACKEND, SIZE
+from tests.support.discovery import ATLANTIS, BACKEND, GUESSES_WITH_ROLE, SIZE, Discover
 from tests.support.git import write_files
 from tests.support.kubernetes.gitops import DEPLOYMENT
 
-__all__ = ["discover"]
 LIST = """\
 discovery:
   stacks:
@@ -35,13 +33,6 @@ FILES = {
     "environments/prod.tfvars": SIZE,
     "inventory.yaml": LIST,
 }
-GUESSES_WITH_ROLE = """\
-discovery:
-  overrides:
-    agent:terraform:
-      plan: {enabled: true}
-      jobAgentConfig: {env: [{name: TF_VAR_role, from: PROD_ROLE, environments: [prod]}]}
-"""
 
 
 def read_configs(loaded: LoadedInventory) -> dict[str, Any]:

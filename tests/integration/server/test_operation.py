@@ -14,10 +14,10 @@ from structlog.testing import capture_logs
 from foretell.cli.app import run
 from foretell.server.store.postgres import open_store
 from foretell.system.clock import SystemClock
-from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
-from tests.integration.server.store.test_upgrade import execute
 from tests.support.canary import assert_absent
 from tests.support.forges.github_events import Pull, make_sha, send_event
+from tests.support.server.database import execute
+from tests.support.server.github_app import WatchedGithub, run_installation
 from tests.support.server.installation import make_inventory
 from tests.support.server.live_server import LiveServer, run_server
 from tests.support.services.github import app_key, serve_github

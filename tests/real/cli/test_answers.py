@@ -1,7 +1,6 @@
 """A comment offers the settings that end its doubts, and pasting them gives a clean plan."""
 
 import asyncio
-import json
 import re
 from pathlib import Path
 
@@ -14,19 +13,20 @@ from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
+from tests.support.everyday.sources import (
+    BLUE,
+    CHART,
+    MANIFEST,
+    OVERLAY,
+    OWNER,
+    RED,
+    TEMPLATE,
+    write_object,
+)
 from tests.support.forges.ci_jobs import Branches
 from tests.support.git import Files
 
 OLD_URL = "https://github.example.com/former/name.git"
-RED = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {color: red}\n"
-BLUE = RED.replace("red", "blue")
-MANIFEST, TEMPLATE, OWNER = "apps/web/prod/a.yaml", "chart/templates/a.yaml", "argocd/web.yaml"
-OVERLAY = {MANIFEST: RED, "apps/web/prod/kustomization.yaml": "resources: [a.yaml]"}
-CHART = {
-    "chart/Chart.yaml": "apiVersion: v2\nmaintainers: [{name: kim}]\nname: web\nversion: 1.0.0",
-    "chart/values.yaml": "extra: false",
-    TEMPLATE: RED,
-}
 OPTIONAL = CHART | {TEMPLATE: f"{{{{ if .Values.extra }}}}\n{RED}{{{{ end }}}}"}
 WORKFLOW = {
     ".github/environments/values.prod.yaml": "extra: true",
@@ -58,11 +58,6 @@ metadata: {name: a, namespace: default}
 stringData: {values.yaml: "extra: true"}
 """
 STRAY = {"scratch/db/a.yaml": RED}
-
-
-def write_object(api: str, kind: str, spec: object, name: str = "web") -> str:
-    metadata = {"name": name, "namespace": "default"}
-    return json.dumps({"apiVersion": api, "kind": kind, "metadata": metadata, "spec": spec})
 
 
 def make_spec(**source: object) -> dict[str, object]:

@@ -9,19 +9,20 @@ import pytest
 import yaml
 
 from tests.support.canary import assert_absent
+from tests.support.everyday.argocd_files import (
+    APP,
+    BUMP,
+    OVERLAY,
+    SWITCHED_OFF,
+    application,
+    application_set,
+    make_spec,
+)
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
 
-OVERLAY = "apps/web/prod/kustomization.yaml"
-APP = {
-    "inventory.yaml": f"discovery: {{repoAliases: ['{URL}']}}\n",
-    "apps/web/base/web.yaml": DEPLOYMENT,
-    "apps/web/base/kustomization.yaml": "resources: [web.yaml]",
-    OVERLAY: "resources: [../base]\nimages: [{name: web, newTag: '1'}]",
-}
-BUMP = {OVERLAY: APP[OVERLAY].replace("'1'", "'2'")}
 JOB = """\
 apiVersion: batch/v1
 kind: Job
@@ -42,23 +43,6 @@ policies:
 Plan = Callable[[Mapping[str, str], Files], tuple[int, list[Any], list[Any]]]
 
 
-def make_spec(**source: Any) -> dict[str, Any]:
-    source = {"repoURL": URL, "path": "apps/web/prod", **source}
-    return {"source": source, "destination": {"namespace": "shop"}}
-
-
-def application(**source: Any) -> dict[str, str]:
-    return {"argo/web.yaml": manifest("Application", "web", **make_spec(**source))}
-
-
-def application_set(path: str) -> dict[str, str]:
-    template = {"metadata": {"name": "web-{{name}}"}, "spec": make_spec(path=path)}
-    generators = [{"clusters": {"selector": {"matchLabels": {"tier": "edge"}}}}]
-    return {
-        "argo/web.yaml": manifest("ApplicationSet", "web", generators=generators, template=template)
-    }
-
-
 OTHER_CLUSTER = {
     "argo/cluster.yaml": """\
 apiVersion: v1
@@ -67,13 +51,6 @@ metadata: {name: lab, labels: {argocd.argoproj.io/secret-type: cluster, tier: ed
 stringData: {name: lab, server: "https://lab.example.com"}
 """,
     "apps/web/lab/kustomization.yaml": "resources: [../base]",
-}
-SWITCHED_OFF = {
-    "argo/Chart.yaml": "apiVersion: v2\nname: argo\nversion: 1.0.0",
-    "argo/values.yaml": "enabled: false",
-    "argo/templates/web.yaml": "\n".join(
-        ("{{ if .Values.enabled }}", *application().values(), "{{ end }}")
-    ),
 }
 
 

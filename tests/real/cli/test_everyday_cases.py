@@ -11,6 +11,7 @@ from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, App, write_flux, write_helm, write_helmfile
 from tests.support.everyday.server import plan_in_both
+from tests.support.everyday.sources import claim
 from tests.support.everyday.table import CANARY
 from tests.support.kubernetes.gitops import manifest
 
@@ -21,11 +22,6 @@ FIXED = {**APPS, "web": App({"fixedName": "web"})}
 
 def list_findings(run: Run) -> list[str]:
     return [f"{finding['severity']} {finding['check']}" for finding in run.findings]
-
-
-def claim(storage_class: str) -> dict[str, str]:
-    spec = {"storageClassName": storage_class}
-    return {"k8s/claim.yaml": manifest("PersistentVolumeClaim", "data", spec=spec)}
 
 
 async def test_a_crash_is_called_a_bug_and_gets_no_advice(shop: Shop) -> None:

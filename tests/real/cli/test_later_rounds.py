@@ -12,7 +12,8 @@ from foretell.errors import MachineFailure, Unavailable
 from foretell.gate.server import PullRequestSteps
 from foretell.kubernetes.agent import KubernetesAgent
 from foretell.model.context import DispatchContext
-from tests.real.cli.test_assumptions import (
+from tests.support.canary import assert_absent
+from tests.support.everyday.argocd_files import (
     APP,
     BUMP,
     OVERLAY,
@@ -20,10 +21,9 @@ from tests.real.cli.test_assumptions import (
     application,
     application_set,
 )
-from tests.real.cli.test_everyday_cases import claim
-from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import DEPLOYMENT_PATH, plan_in_both, serve_shop
+from tests.support.everyday.sources import claim
 from tests.support.forges.git_server import serve_git
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, DEPLOYMENT, URL, manifest

@@ -13,8 +13,16 @@ from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.kubernetes.kustomize.kustomization import ROOT_FILE
 from foretell.system import process, sandbox
 from foretell.system.api_server import CannotStart
-from tests.real.cli.test_answers import BLUE, CHART, MANIFEST, OVERLAY, RED, TEMPLATE, write_object
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.sources import (
+    BLUE,
+    CHART,
+    MANIFEST,
+    OVERLAY,
+    RED,
+    TEMPLATE,
+    write_object,
+)
 from tests.support.git import Files
 
 SETTINGS = "apps/web/prod/kustomization.yaml"

@@ -1,7 +1,6 @@
 """A plan of two revisions renders only what their changes can affect, and misses nothing."""
 
-from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,9 +13,16 @@ from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.result import Done
-from foretell.system.settings import make_settings
-from foretell.testing.agents import agent_tools, plan_until_done
-from tests.real.kubernetes.test_flux_and_argo_files import (
+from foretell.testing.agents import plan_until_done
+from tests.support.canary import assert_absent
+from tests.support.git import Files
+from tests.support.kubernetes.affected import (
+    README,
+    assert_unaffected,
+    count_runs,
+    open_counting_planner,
+)
+from tests.support.kubernetes.deployers import (
     IN_DEFAULT,
     OWN_CHART,
     OWN_SOURCE,
@@ -24,8 +30,6 @@ from tests.real.kubernetes.test_flux_and_argo_files import (
     application,
     application_set,
 )
-from tests.support.canary import assert_absent
-from tests.support.git import Files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -39,7 +43,6 @@ from tests.support.kubernetes.gitops import (
     manifest,
 )
 
-README = {"README.md": "changed"}
 UNREACHABLE = "http://127.0.0.1:1"
 VALUES = "charts/web/values.yaml"
 EDITED_CHART = {VALUES: "{a: edited}"}
@@ -49,34 +52,13 @@ REMOTE_CHART = {"spec": {"chart": "web", "sourceRef": {"kind": "HelmRepository",
 
 
 @pytest.fixture
-async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[Planner]:
-    """Plan as on a user's machine, with programs that log each start."""
-    for name, program in (("helm", "helm4"), ("kustomize", "kustomize")):
-        script = f'#!/bin/sh\necho "$1" >>{tmp_path}/started\nexec {real_program(program)} "$@"'
-        (tmp_path / name).write_text(script)
-        (tmp_path / name).chmod(0o700)
-    (tmp_path / "started").touch()
-    settings = make_settings(
-        helm=tmp_path / "helm", kustomize=tmp_path / "kustomize", cache_dir=tmp_path / "cache"
-    )
-    async with agent_tools(settings, trusted=True) as tools:
-        yield Planner(tools, tmp_path)
-
-
-def count_runs(planner: Planner) -> dict[str, int]:
-    """Return how often each command of helm and kustomize ran, such as `template` and `build`."""
-    commands = (planner.folder / "started").read_text().split()
-    return Counter(command for command in commands if command != "version")
+async def planner(real_program, tmp_path: Path) -> AsyncIterator[Planner]:
+    async with open_counting_planner(real_program, tmp_path) as planner:
+        yield planner
 
 
 def flux(name: str, **spec: Any) -> str:
     return manifest("Kustomization", name, path=name, **IN_DEFAULT, **spec)
-
-
-def assert_unaffected(done: Done) -> None:
-    assert (done.is_affected, done.changed_files) == (False, ())
-    assert (done.message, done.failure) == ("", "")
-    assert [result.has_changes for result in done.results] == [False]
 
 
 def get_unrendered_diff(done: Done) -> str:

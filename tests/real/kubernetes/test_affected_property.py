@@ -10,12 +10,10 @@ import pytest
 from foretell.model.finding import Finding
 from foretell.model.result import Done
 from foretell.text.yaml import dump
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, pack_chart, remote
+from tests.support.helm.remote import FakeRemote, pack_chart
 from tests.support.kubernetes.fleets import make_fleet, mutate
 from tests.support.kubernetes.gitops import Planner
 from tests.support.kubernetes.workload_fleets import CHANGES, REMOTE_TEMPLATE, WorkloadFleet
-
-__all__ = ["remote"]
 
 _FLEETS = int(os.environ.get("TEST_FLEETS", "6"))
 _COMMITS_PER_FLEET = 8

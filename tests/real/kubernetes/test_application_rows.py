@@ -4,9 +4,9 @@ import pytest
 
 from foretell.kubernetes import agent
 from foretell.model.result import Done
-from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT, SECRET, application
 from tests.support.canary import assert_absent
 from tests.support.git import Files
+from tests.support.kubernetes.deployers import OWN_SOURCE, ROOT, SECRET, application
 from tests.support.kubernetes.gitops import (
     CANARY,
     DEPLOYMENT,

@@ -13,9 +13,9 @@ from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.system.sandbox import FunctionSandbox
-from tests.real.kubernetes.test_affected import README, assert_unaffected
-from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.affected import README, assert_unaffected
+from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,

@@ -11,10 +11,10 @@ from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
-from tests.real.kubernetes.test_flux_and_argo_files import OWN_SOURCE, ROOT
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 from tests.support.canary import assert_absent
 from tests.support.git import Files
+from tests.support.helm.remote import FakeRemote, publish_chart
+from tests.support.kubernetes.deployers import OWN_SOURCE, ROOT
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -26,7 +26,6 @@ from tests.support.kubernetes.gitops import (
     manifest,
 )
 
-__all__ = ["archive", "remote"]
 OWN_CHART = {
     "spec": {"chart": "charts/web", "sourceRef": OWN_SOURCE, "reconcileStrategy": "Revision"}
 }

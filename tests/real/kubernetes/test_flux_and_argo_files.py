@@ -1,14 +1,22 @@
 """Follow Flux and Argo CD objects in files, with the real kustomize and helm."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, archive, publish_chart, remote
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
 from tests.support.git import commit_files
+from tests.support.helm.remote import FakeRemote, publish_chart
+from tests.support.kubernetes.deployers import (
+    IN_DEFAULT,
+    OWN_CHART,
+    OWN_SOURCE,
+    ROOT,
+    SECRET,
+    application,
+    application_set,
+)
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -20,28 +28,6 @@ from tests.support.kubernetes.gitops import (
     list_changes,
     manifest,
 )
-
-__all__ = ["archive", "remote"]
-OWN_SOURCE = {"kind": "GitRepository", "name": "flux-system"}
-OWN_CHART = {"spec": {"chart": "./charts/web", "sourceRef": OWN_SOURCE}}
-IN_DEFAULT: dict[str, Any] = {"sourceRef": OWN_SOURCE, "targetNamespace": "default"}
-ROOT = "cluster/root.yaml"
-
-
-def application(name: str = "web", cluster: str = "in-cluster", **source: Any) -> str:
-    source = {"repoURL": "git@git.example.test:acme/fleet", "path": "base", **source}
-    source = {"targetRevision": "1.0.0"} | source if "chart" in source else source
-    destination = {"name": cluster, "namespace": "shop"}
-    policy = {"automated": {}}
-    return manifest("Application", name, source=source, destination=destination, syncPolicy=policy)
-
-
-def application_set(generator: Any, name: str = "x", path: str = "base", **spec: Any) -> str:
-    template = {
-        "metadata": {"name": name},
-        "spec": {"source": {"repoURL": URL, "path": path}, "destination": {"namespace": name}},
-    }
-    return manifest("ApplicationSet", "all", generators=[generator], template=template, **spec)
 
 
 async def test_a_flux_kustomization_is_built_with_its_overrides(planner: Planner) -> None:
@@ -227,9 +213,6 @@ async def test_a_new_folder_adds_an_application(planner: Planner, root: str) -> 
     }
     done = await planner.manifests({ROOT: root}, edits)
     assert list_changes(done) == ["add Application/default/eu-api", "add Deployment/eu-api/web"]
-
-
-SECRET = manifest("Secret", "db", stringData={"word": CANARY})
 
 
 @pytest.mark.parametrize(

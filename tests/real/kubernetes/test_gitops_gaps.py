@@ -4,14 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.real.kubernetes.test_flux_and_argo_files import (
-    IN_DEFAULT,
-    OWN_CHART,
-    ROOT,
-    SECRET,
-    application,
-)
 from tests.support.canary import assert_absent
+from tests.support.kubernetes.deployers import IN_DEFAULT, OWN_CHART, ROOT, SECRET, application
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,

@@ -22,18 +22,10 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
-from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
-from tests.real.kubernetes.test_helm_remotes import (
-    CANARY,
-    FakeRemote,
-    archive,
-    publish_chart,
-    push_chart,
-    remote,
-    tools,
-)
 from tests.support.forges.git_server import serve_git
 from tests.support.git import Files, commit_files, write_files
+from tests.support.helm.remote import CANARY, FakeRemote, publish_chart, push_chart
+from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import (
     CHART,
     DEPLOYMENT,
@@ -46,7 +38,6 @@ from tests.support.kubernetes.gitops import (
     manifest,
 )
 
-__all__ = ["archive", "remote", "tools"]
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 BASE = "resources: ['https://git.example.test/acme/base?ref=refs/tags/v1.0.0']"
 

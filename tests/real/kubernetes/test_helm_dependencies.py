@@ -12,10 +12,10 @@ from foretell.kubernetes.helm.chart import open_chart
 from foretell.kubernetes.helm.helmignore import list_chart_files
 from foretell.system.sources import SourceTree
 from foretell.testing.agents import plan_until_done
-from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.api_server import FindProgram
+from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import CANARY, CHART, Planner
 
 WEB = (

@@ -3,17 +3,12 @@
 import asyncio
 import base64
 import gzip
-import hashlib
 import json
 import socket
-import subprocess
-import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from hashlib import sha256
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 from uuid import uuid4
 
 import pytest
@@ -24,126 +19,20 @@ from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
-from foretell.system.settings import make_settings
-from foretell.testing.agents import agent_tools, make_context, make_side
+from foretell.testing.agents import make_context, make_side
 from tests.support.canary import assert_absent
-
-CANARY = "canary-77aa-secret"
-PASSWORD = "newest-4f7a"
-CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {a: %s}\n"
-
-
-class FakeRemote:
-    """A server that responds to GET and HEAD with JSON, or with the type in `types`.
-
-    Other paths are 404. Records the requests.
-    """
-
-    def __init__(self) -> None:
-        self.pages: dict[str, bytes] = {}
-        self.types: dict[str, str] = {}
-        self.credentials: set[str] = set()
-        self.paths: list[str] = []
-        self.redirects: dict[str, str] = {}
-        self.login = ""
-        remote = self
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_HEAD(self) -> None:
-                self.send_head()
-
-            def do_GET(self) -> None:
-                self.wfile.write(self.send_head())
-
-            def send_head(self) -> bytes:
-                remote.credentials.add(self.headers.get("Authorization", ""))
-                path = self.path.partition("?")[0]
-                remote.paths.append(path)
-                page = remote.pages.get(path)
-                if remote.login not in self.headers.get("Authorization", ""):
-                    self.send_response(401)
-                    self.send_header("WWW-Authenticate", 'Basic realm="site"')
-                elif path in remote.redirects:
-                    self.send_response(302)
-                    self.send_header("Location", remote.redirects[path])
-                else:
-                    self.send_response(404 if page is None else 200)
-                body = page or b'{"kind":"Status","apiVersion":"v1","code":404}'
-                self.send_header("Content-Type", remote.types.get(path, "application/json"))
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                return body
-
-            def log_message(self, format: str, *args: Any) -> None:
-                """Print nothing."""
-
-        self.http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.http.server_port}"
-
-
-@pytest.fixture
-def remote() -> Iterator[FakeRemote]:
-    remote = FakeRemote()
-    thread = threading.Thread(target=remote.http.serve_forever, daemon=True)
-    thread.start()
-    yield remote
-    remote.http.shutdown()
-    remote.http.server_close()
-    thread.join()
-
-
-@pytest.fixture
-def archive(tmp_path: Path) -> Path:
-    return pack_chart(tmp_path, CONFIG_MAP % "{{ .Values.a }}")
-
-
-def pack_chart(tmp_path: Path, template: str) -> Path:
-    folder = tmp_path / "web"
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.2.3\n")
-    (folder / "values.yaml").write_text("a: packed\n")
-    (folder / "templates" / "c.yaml").write_text(template)
-    path = tmp_path / "web-1.2.3.tgz"
-    subprocess.run(["tar", "czf", str(path), "-C", str(tmp_path), "web"], check=True)
-    return path
-
+from tests.support.helm.remote import (
+    CANARY,
+    CONFIG_MAP,
+    PASSWORD,
+    FakeRemote,
+    pack_chart,
+    publish_chart,
+    push_chart,
+)
 
 HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
 """For tests of Foretell's own logic, which the other program would only repeat."""
-
-
-@pytest.fixture(params=["helm4", "helm3"])
-async def tools(
-    request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
-    tmp_path: Path,
-    remote: FakeRemote,
-) -> AsyncIterator[AgentTools]:
-    settings = make_settings(
-        helm=real_program(request.param),
-        cache_dir=tmp_path / "cache",
-        chart_roots=(tmp_path,),
-        private_hosts=("127.0.0.1", "localhost"),
-    )
-    environ = {
-        "KUBECONFIG_TEXT": kubeconfig(remote.url),
-        "PASSWORD": PASSWORD,
-        "REPOSITORY": remote.url.replace("://", f"://reader:{CANARY}@"),
-        "REGISTRY": f"oci://reader:{CANARY}@localhost:{remote.http.server_port}/charts",
-        "EXEC": kubeconfig(remote.url).replace(f"token: {CANARY}", "exec: {command: sh}"),
-        "FILES": kubeconfig(remote.url).replace(f"token: {CANARY}", "tokenFile: /etc/hostname"),
-    }
-    async with agent_tools(settings, environ=environ) as tools:
-        yield tools
-
-
-def kubeconfig(url: str) -> str:
-    return (
-        "apiVersion: v1\nkind: Config\ncurrent-context: c\n"
-        f"clusters: [{{name: c, cluster: {{server: '{url}'}}}}]\n"
-        "contexts: [{name: c, context: {cluster: c, user: u}}]\n"
-        f"users:\n- name: u\n  user:\n    token: {CANARY}\n"
-    )
 
 
 async def run_plan(tools: AgentTools, config: JsonObject) -> Done:
@@ -155,36 +44,6 @@ async def run_plan(tools: AgentTools, config: JsonObject) -> Done:
 
 def get_manifest(outcome: Done) -> KindResult:
     return outcome.results[0]
-
-
-def push_chart(remote: FakeRemote, archive: Path) -> str:
-    """Publish the chart in an OCI registry."""
-    config = json.dumps({"apiVersion": "v2", "name": "web", "version": "1.2.3"}).encode()
-    prefix = "/v2/charts/web"
-
-    def add_blob(content: bytes, kind: str) -> dict[str, Any]:
-        digest = f"sha256:{hashlib.sha256(content).hexdigest()}"
-        remote.pages[f"{prefix}/blobs/{digest}"] = content
-        remote.types[f"{prefix}/blobs/{digest}"] = "application/octet-stream"
-        return {"mediaType": kind, "digest": digest, "size": len(content)}
-
-    media_type = "application/vnd.oci.image.manifest.v1+json"
-    layer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
-    oci_manifest = {
-        "schemaVersion": 2,
-        "mediaType": media_type,
-        "config": add_blob(config, "application/vnd.cncf.helm.config.v1+json"),
-        "layers": [add_blob(archive.read_bytes(), layer)],
-    }
-    text = json.dumps(oci_manifest).encode()
-    for name in ("1.2.3", f"sha256:{hashlib.sha256(text).hexdigest()}"):
-        remote.pages[f"{prefix}/manifests/{name}"] = text
-        remote.types[f"{prefix}/manifests/{name}"] = media_type
-    remote.pages["/v2/"] = b"{}"
-    remote.pages[f"{prefix}/tags/list"] = json.dumps(
-        {"name": "charts/web", "tags": ["1.2.3"]}
-    ).encode()
-    return remote.url.replace("http://127.0.0.1", "oci://localhost") + "/charts/web"
 
 
 @pytest.mark.parametrize("revision", ["1.2.3", None])
@@ -203,14 +62,6 @@ async def test_a_missing_version_in_a_registry_is_named(
     chart = push_chart(remote, archive)
     with pytest.raises((AgentRejected, AgentUnavailable), match=r"9\.9\.9"):
         await run_plan(tools, {"chart": chart, "revision": "9.9.9"})
-
-
-def publish_chart(remote: FakeRemote, archive: Path, address: str = "") -> None:
-    chart = {"apiVersion": "v2", "name": "web", "version": "1.2.3"}
-    entry = {**chart, "urls": [address + archive.name]}
-    index = {"apiVersion": "v1", "entries": {"web": [entry]}}
-    remote.pages["/index.yaml"] = json.dumps(index).encode()
-    remote.pages[f"/{archive.name}"] = archive.read_bytes()
 
 
 async def test_a_chart_of_a_repository_is_pulled_and_rendered(

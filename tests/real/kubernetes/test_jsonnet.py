@@ -8,10 +8,10 @@ import pytest
 
 from foretell.kubernetes.gitops.jsonnet_agent import JsonnetAgent
 from foretell.model.result import Done
-from tests.real.kubernetes.test_affected import README, assert_unaffected
-from tests.real.kubernetes.test_flux_and_argo_files import ROOT, application
 from tests.support.canary import assert_absent
 from tests.support.git import Files
+from tests.support.kubernetes.affected import README, assert_unaffected
+from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import CANARY, CHART, Planner, list_changes
 
 MAIN = "environments/prod/main.jsonnet"

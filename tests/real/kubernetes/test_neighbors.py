@@ -2,8 +2,9 @@
 
 import json
 import logging
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import structlog
@@ -14,15 +15,19 @@ from foretell.system import program_log
 from foretell.system.log import forward_program_log
 from foretell.testing.agents import plan_until_done
 from foretell.text.yaml import dump
-from tests.real.kubernetes.test_affected import count_runs, planner
-from tests.real.kubernetes.test_helm_remotes import FakeRemote, pack_chart, remote
 from tests.support.git import Files
+from tests.support.helm.remote import FakeRemote, pack_chart
+from tests.support.kubernetes.affected import count_runs, open_counting_planner
 from tests.support.kubernetes.findings import workload
 from tests.support.kubernetes.gitops import CANARY, CHART, URL, Planner, describe_standing, manifest
 
-__all__ = ["planner", "remote"]
-
 SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }}-settings}"
+
+
+@pytest.fixture
+async def planner(real_program, tmp_path: Path) -> AsyncIterator[Planner]:
+    async with open_counting_planner(real_program, tmp_path) as planner:
+        yield planner
 
 
 def application(name: str, **source: object) -> str:

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.support.canary import assert_absent
+from tests.support.forges.apply_workflow import KEY, WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, VISITOR, Gitea, GiteaJob
-from tests.support.server.installation import FORETELL
 from tests.support.terraform.stack_repository import (
     ENVIRONMENTS,
     NETWORK_MODULE,
@@ -17,12 +17,7 @@ from tests.support.terraform.stack_repository import (
     StackRepository,
 )
 
-KEY = "canary-plan-key-" + "k" * 16
 NEW_PASSWORD = "canary-Zq81-new"
-WORKFLOW = """\
-on: {pull_request: {}, push: {branches: [main]}}
-jobs: {foretell: {runs-on: ubuntu-latest, steps: [{run: foretell}]}}
-"""
 POLICY = """\
 policies:
   - name: data
@@ -48,19 +43,6 @@ echo "${{PWD##*/live/}}" >> {journal}
 echo "applied.stack: Waiting..."
 exec sleep 600
 """
-
-
-def start(job: GiteaJob, cache: Path, *arguments: str) -> subprocess.Popen[str]:
-    variables = {"GITHUB_TOKEN": job.context["token"], "FORETELL_CACHE_DIR": str(cache)}
-    return subprocess.Popen(
-        [FORETELL, *arguments],
-        cwd=job.checkout,
-        env=job.variables | variables | {"FORETELL_PLAN_KEY": KEY},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        start_new_session=True,
-    )
 
 
 def run_until_an_apply(process: subprocess.Popen[str]) -> tuple[int, str]:

@@ -19,7 +19,7 @@ from anyio.from_thread import start_blocking_portal
 
 from foretell.cli.app import run
 from foretell.system.http_server import serve_app
-from tests.integration.discovery.test_stack_list import GUESSES_WITH_ROLE
+from tests.support.discovery import GUESSES_WITH_ROLE
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,

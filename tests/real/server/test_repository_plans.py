@@ -17,18 +17,18 @@ from foretell.inventory.load import parse_inventory
 from foretell.kubernetes.gitops import render
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Release
-from tests.integration.server.api.test_webhook_installation import (
-    REPOSITORY,
-    InstallationHarness,
-    WatchedGithub,
-    run_installation,
-)
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, manifest
 from tests.support.server.database import dump_database
+from tests.support.server.github_app import (
+    REPOSITORY,
+    InstallationHarness,
+    WatchedGithub,
+    run_installation,
+)
 from tests.support.services.github import app_key, serve_github
 
 ORIGIN = "https://github.com/acme/shop"

@@ -1,16 +1,13 @@
 """Discovered stacks are planned as their team would plan them, or are unknown."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from foretell.cli.app import run
-from tests.real.terraform.test_stacks import Plan, plan, program, repository, summarize
+from tests.support.terraform.stack_plans import Plan, get_message, summarize
 from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
-__all__ = ["plan", "program", "repository"]
-INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 DATABASE = """\
 terraform {
   backend "local" { BACKEND }
@@ -22,21 +19,8 @@ resource "terraform_data" "database" {
 """
 
 
-@pytest.fixture
-def shop(repository: StackRepository) -> StackRepository:
-    """Return a repository without stacks, whose inventory only turns Terraform on."""
-    repository.git("rm", "-rq", "live", "modules")
-    repository.write("inventory.yaml", INVENTORY)
-    return repository
-
-
 def write_database(shop: StackRepository, backend: str, count: str) -> None:
     shop.write("live/db/main.tf", DATABASE.replace("BACKEND", backend).replace("COUNT", count))
-
-
-def get_message(targets: dict[str, Any], name: str) -> str:
-    message: str = targets[name]["message"]
-    return message
 
 
 def test_a_workspace_that_the_code_names_is_planned_and_the_others_are_unknown(

@@ -6,12 +6,10 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from tests.real.terraform.test_layouts import get_message, shop
-from tests.real.terraform.test_stacks import Plan, plan, program, repository, summarize
 from tests.support.terraform.plan_text import list_missing
+from tests.support.terraform.stack_plans import Plan, get_message, summarize
 from tests.support.terraform.stack_repository import StackRepository
 
-__all__ = ["plan", "program", "repository", "shop"]
 BACKEND = 'terraform {\n  backend "local" { path = "STATES/db.tfstate" }\n}\n'
 LIST = "discovery:\n  stacks:\n    folders: {live/db: [prod]}\n"
 MODES_WRAPPER = """\

@@ -1,79 +1,16 @@
 """Stacks that read each other's outputs, with real programs."""
 
 import json
-from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
-import structlog
 
 from foretell.cli.app import run
 from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.states import REMOTE_STATE, format_override, make_address
+from tests.support.terraform.stack_plans import NEW_PASSWORD, Plan, summarize
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
-
-NEW_PASSWORD = "canary-Zq81-new"
-Plan = Callable[..., dict[str, Any]]
-
-
-@pytest.fixture
-def program(
-    request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
-    monkeypatch: pytest.MonkeyPatch,
-) -> Path:
-    path = real_program(getattr(request, "param", "tofu"))
-    monkeypatch.setenv("FORETELL_TERRAFORM", str(path))
-    return path
-
-
-@pytest.fixture
-def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StackRepository]:
-    repository = StackRepository(tmp_path / "shop", tmp_path / "states")
-    repository.create(["dev"], "planKey: {env: PLAN_KEY}")
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_WORKER_CONCURRENCY", "1")  # a reader must not block its upstream
-    monkeypatch.setenv("PLAN_KEY", "k" * 32)
-    monkeypatch.chdir(repository.folder)
-    yield repository
-    structlog.reset_defaults()
-
-
-@pytest.fixture
-def plan(repository: StackRepository, capsys: pytest.CaptureFixture[str]) -> Plan:
-    """Commit and plan the work tree, and return the targets by `environment/stack`."""
-
-    def plan(*arguments: str, secrets: Sequence[str] = (PASSWORD, NEW_PASSWORD)) -> dict[str, Any]:
-        repository.commit()
-        capsys.readouterr()
-        run(["plan", "--local", "-o", "json", "--base", "HEAD~", "--head", "HEAD", *arguments])
-        output = capsys.readouterr()
-        is_leaked = any(secret in output.out + output.err for secret in secrets)
-        assert not is_leaked
-        document = json.loads(output.out)
-        return {
-            _name_target(plan, target): target
-            for plan in (document if isinstance(document, list) else [document])
-            for target in plan["targets"]
-        }
-
-    return plan
-
-
-def _name_target(plan: Any, target: Any) -> str:
-    return f"{target['environmentName']}/{plan['deployment']['slug']}"
-
-
-def summarize(targets: dict[str, Any]) -> dict[str, str]:
-    """Return the actions of each affected target, or else its state."""
-    return {
-        name: " ".join(item["action"] for item in (target["diff"] or {}).get("resources", ()))
-        or f"{target['status']} {target['hasChanges']}"
-        for name, target in targets.items()
-        if target["affected"]
-    }
 
 
 def get_approval(target: dict[str, Any]) -> str:

@@ -20,7 +20,7 @@ from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.sources.folders import may_change_in_kustomize
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.text.yaml import load_documents, load_plain_documents, load_plain_values
-from tests.real.text.test_yaml_oracle import CHART, canonicalize
+from tests.support.helm.yaml_oracle import CHART, canonicalize
 from tests.support.waiting import TIMEOUT
 
 TEXT_COUNT = int(os.environ.get("FUZZ_YAML_TEXTS", "400"))

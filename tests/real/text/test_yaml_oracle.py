@@ -11,6 +11,7 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.text.yaml import dump, load_documents
+from tests.support.helm.yaml_oracle import CHART, canonicalize
 from tests.support.waiting import TIMEOUT
 
 SEED = 20_04
@@ -18,7 +19,6 @@ SAMPLE_COUNT = 3_000
 REFUSED = "<refused>"
 SPECIAL_CHARACTERS = "ab :#-?,[]{}&*!|>'\"%@`=~\\/.é…\u200b"
 
-CHART = "apiVersion: v2\nname: oracle\nversion: 0.0.1\n"
 TEMPLATE = """\
 {{- range .Files.Get "texts.json" | fromJsonArray }}
 # {{ fromYaml . | toJson }}
@@ -58,19 +58,6 @@ def load_value(text: str) -> Any:
         return REFUSED
     value = documents[0].value if documents else {}
     return value if isinstance(value, dict) else REFUSED  # fromYaml reads objects
-
-
-def canonicalize(value: Any) -> str:
-    return json.dumps(convert_ints(value), sort_keys=True)
-
-
-def convert_ints(value: Any) -> Any:
-    """Return the value with floats only, as Go's JSON decoder reads numbers."""
-    if isinstance(value, dict):
-        return {key: convert_ints(item) for key, item in value.items()}
-    if isinstance(value, list):
-        return [convert_ints(item) for item in value]
-    return float(value) if type(value) is int else value
 
 
 def list_differences(

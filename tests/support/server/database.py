@@ -1,4 +1,6 @@
-"""Read a whole database, to search it for secrets."""
+"""Query a database directly, or dump it to search it for secrets."""
+
+from typing import Any
 
 import psycopg
 from psycopg.types.string import TextLoader
@@ -16,3 +18,9 @@ def dump_database(dsn: str) -> str:
         return "\n".join(
             str(row) for table in tables for row in connection.execute(f"TABLE {table}".encode())
         )
+
+
+def execute(dsn: str, statements: str) -> list[tuple[Any, ...]]:
+    with psycopg.connect(dsn) as connection:
+        cursor = connection.execute(statements.encode())
+        return cursor.fetchall() if cursor.description else []

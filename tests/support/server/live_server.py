@@ -13,8 +13,8 @@ import httpx
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import Backend
-from tests.integration.server.api.test_webhook_installation import WatchedGithub, run_installation
 from tests.support.paths import ROOT
+from tests.support.server.github_app import WatchedGithub, run_installation
 from tests.support.services.github import app_key, serve_github
 from tests.support.waiting import TIMEOUT
 

@@ -18,10 +18,9 @@ from foretell.model.rollup import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.system.http import HttpClient, HttpOptions
 from tests.support.forges.github_clients import REPO, make_fake_github, open_client
+from tests.support.report.commits import APPROVAL, invoke, make_approved_report, make_plan, update
 from tests.support.report.golden_plans import make_invocation
 from tests.support.services import gitlab
-from tests.unit.report.test_approvals import APPROVAL, make_approved_report
-from tests.unit.report.test_commit import invoke, make_plan, update
 
 CLEAN = invoke()
 UNKNOWN = make_invocation()

@@ -7,26 +7,14 @@ import pytest
 
 from foretell.model.commit import CommitReport
 from foretell.model.override import Override, OverrideRequirement
-from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.document import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
-from tests.unit.report.test_markdown import make_report
+from tests.support.report.commits import APPROVAL, make_approved_report
 
-APPROVAL = f"p2:{'a' * 64}"
 DENIED = Verdict("p", "r", VerdictStatus.DENIED, override_requirement=OverrideRequirement("admin"))
 OVERRIDE = Override("alice", "reviewed", datetime(2026, 1, 1, tzinfo=UTC))
-
-
-def make_approved_report(count: int, *verdicts: Verdict, message: str = "") -> PlanReport:
-    report = make_report(count)
-    (invocation,) = report.targets[0].target.invocations
-    result = replace(invocation.results[0], approval=APPROVAL, content_hash=APPROVAL)
-    invocation = replace(invocation, results=(result,), verdicts=verdicts, message=message)
-    targets = [replace(rollup.target, invocations=(invocation,)) for rollup in report.targets]
-    return replace(report, targets=aggregate_targets(targets))
 
 
 @pytest.mark.parametrize(

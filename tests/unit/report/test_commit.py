@@ -11,46 +11,30 @@ from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
-from foretell.model.impact import assess_change
 from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
-from foretell.model.result import Action, Evidence, ResourceChange, Status
-from foretell.model.rollup import InvocationState, ResultState
-from foretell.model.summary import Conclusion, PlanReport, format_target_name
+from foretell.model.result import Evidence, Status
+from foretell.model.rollup import ResultState
+from foretell.model.summary import Conclusion, format_target_name
 from foretell.report.document import encode_report, read_report
 from foretell.report.edits import group_edits
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
+from tests.support.report.commits import UNAFFECTED, invoke, make_plan, update
 from tests.support.report.golden_plans import (
     CHANGED,
-    UNCHANGED,
     Scenario,
-    make_change,
     make_deletion,
     make_invocation,
     make_result,
     make_target,
     update_image,
 )
+from tests.support.report.markdown import assert_well_formed
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
-from tests.unit.report.test_markdown import assert_well_formed
 
-UNAFFECTED = replace(UNCHANGED, evidence=Evidence(is_affected=False, changed_files=()))
 JSONNET = ChangedFile("envs/main.jsonnet", Coverage.NOT_COVERED, note="Jsonnet")
 READABLE = [Output.TABLE, Output.MARKDOWN, Output.HTML]
-
-
-def make_plan(name: str, *invocations: InvocationState) -> PlanReport:
-    targets = [make_target("prod", f"{name}{i}", item) for i, item in enumerate(invocations)]
-    return Scenario(targets, name=name).report()
-
-
-def invoke(*changes: ResourceChange) -> InvocationState:
-    return make_invocation(make_result("manifest", *map(assess_change, changes)))
-
-
-def update(title: str, template: str, old: object, new: object) -> ResourceChange:
-    return make_change(Action.MODIFY, title, template % old, template % new)
 
 
 def show(report: CommitReport, output: Output, capsys: pytest.CaptureFixture[str]) -> str:

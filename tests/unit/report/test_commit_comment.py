@@ -23,6 +23,8 @@ from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.outline import Outline
 from foretell.report.terminal import print_report
+from tests.support.golden import assert_golden
+from tests.support.report.commits import UNAFFECTED, update
 from tests.support.report.golden_plans import (
     CLOUD,
     Scenario,
@@ -32,8 +34,6 @@ from tests.support.report.golden_plans import (
     make_result,
     make_target,
 )
-from tests.unit.report.test_commit import UNAFFECTED, update
-from tests.unit.report.test_markdown_golden import assert_golden
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "commits"
 POD = "spec:\n  template:\n    spec:\n      containers:\n      - name: {}\n        {}: %s\n"

@@ -14,8 +14,8 @@ from foretell.report.markdown.check import (
     truncate_with_hash,
 )
 from foretell.report.markdown.excerpts import compute_fair_share
+from tests.support.report.markdown import assert_well_formed, hostile_texts, seeds
 from tests.support.report.random_reports import RandomValues
-from tests.unit.report.test_markdown import assert_well_formed, hostile_texts, seeds
 
 limits = st.sampled_from([200, 1_000, 5_000, CHECK_LIMIT])
 

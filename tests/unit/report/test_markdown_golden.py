@@ -3,7 +3,6 @@
 `FORETELL_WRITE_GOLDEN=1 pytest tests/unit/report/test_markdown_golden.py` writes them.
 """
 
-import os
 import re
 from collections import Counter
 from dataclasses import replace
@@ -28,6 +27,7 @@ from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.table import format_target_table
 from foretell.report.rows import TARGET_COLUMNS
+from tests.support.golden import assert_golden
 from tests.support.report.golden_plans import (
     SCENARIOS,
     make_change,
@@ -37,7 +37,6 @@ from tests.support.report.golden_plans import (
 )
 
 GOLDEN = Path(__file__).parents[2] / "golden"
-WRITE_VARIABLE = "FORETELL_WRITE_GOLDEN"
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
 HTML_TOKEN = re.compile(
     r"<(?P<closes>/?)(?P<tag>[a-z0-9]+)(?: class=\"[a-z-]+\")?>|(?P<text>[^<]+)"
@@ -90,14 +89,6 @@ class ParsedHtml:
     def _add_text(self, text: str) -> None:
         if "td" in self._open:
             self.rows[-1][-1] += text
-
-
-def assert_golden(path: Path, text: str) -> None:
-    if os.environ.get(WRITE_VARIABLE):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8", newline="")
-    assert path.is_file(), f"{path} is missing: run with {WRITE_VARIABLE}=1 and review the file"
-    assert path.read_bytes().decode() == text
 
 
 def format_check(check: CheckContent) -> str:

@@ -1,6 +1,5 @@
 """Random values: they are no change, and only they cause a second render."""
 
-from collections.abc import AsyncIterator
 from itertools import count
 from typing import Any
 
@@ -13,15 +12,8 @@ from tests.support.argocd.harness import (
     config_map,
     deploy,
     get_manifest,
-    open_argocd,
 )
 from tests.support.services.argocd import Directory, RenderInputs
-
-
-@pytest.fixture
-async def harness() -> AsyncIterator[ArgoCdHarness]:
-    async with open_argocd() as harness:
-        yield harness
 
 
 def make_random_renderer() -> Any:

@@ -1,6 +1,5 @@
 """The inventory's ignore rules apply to both kinds of results."""
 
-from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
@@ -12,17 +11,10 @@ from tests.support.argocd.harness import (
     config_map,
     deploy,
     index_by_kind,
-    open_argocd,
 )
 from tests.support.services.argocd import Directory
 
 REVISION = IgnoreEntry(kind="Application", pointers=("/spec/source/targetRevision",))
-
-
-@pytest.fixture
-async def harness() -> AsyncIterator[ArgoCdHarness]:
-    async with open_argocd() as harness:
-        yield harness
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -34,12 +33,6 @@ from tests.support.services.argocd import (
     read_policies,
 )
 from tests.support.services.argocd.faults import EXHAUSTED, ApiError, Fault
-
-
-@pytest.fixture
-async def harness() -> AsyncIterator[ArgoCdHarness]:
-    async with open_argocd() as harness:
-        yield harness
 
 
 def secret(**content: str) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -24,17 +24,10 @@ from tests.support.argocd.harness import (
     get_manifest,
     index_by_kind,
     make_source,
-    open_argocd,
     render_config_map,
 )
 from tests.support.services.argocd import Directory, Plugin, RenderInputs, make_application
 from tests.support.waiting import TIMEOUT, skip_time
-
-
-@pytest.fixture
-async def harness() -> AsyncIterator[ArgoCdHarness]:
-    async with open_argocd() as harness:
-        yield harness
 
 
 async def test_the_temporary_application_has_only_the_listed_fields(harness: ArgoCdHarness) -> None:

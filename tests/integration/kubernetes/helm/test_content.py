@@ -28,9 +28,8 @@ from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_context, make_side
-from tests.integration.kubernetes.helm.test_pull import Server, server
+from tests.support.helm.chart_server import Server
 
-__all__ = ["server"]
 REPOSITORY = "https://charts.example.test"
 
 

@@ -12,9 +12,9 @@ from fastapi import FastAPI
 
 from foretell.system.http_server import serve_app
 from foretell.text.yaml import load_documents
-from tests.integration.server.api.test_oidc_access import GRANT, enable_oidc, make_oidc_token
 from tests.support.paths import ROOT
 from tests.support.server.api_harness import ApiHarness
+from tests.support.server.oidc import GRANT, enable_oidc, make_oidc_token
 
 PAGE = ROOT / "docs" / "guides" / "ci-oidc.md"
 SHA = "a" * 40

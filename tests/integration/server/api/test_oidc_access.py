@@ -3,60 +3,17 @@
 import json
 from typing import Any
 
-import httpx
-import jwt
 import pytest
-from cryptography.hazmat.primitives.asymmetric import rsa
 from structlog.testing import capture_logs
 
 from foretell.model.roles import Role
-from foretell.server.auth.dependencies import Authentication
-from foretell.server.auth.oidc import Oidc
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import Network
-from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness
-
-KEY = rsa.generate_private_key(65537, 2048)
-GRANT = OidcGrant(workspace="shop", audience="foretell", repository="acme/shop", ref="refs/pull/*")
-
-
-def respond_as_issuer(request: httpx.Request) -> httpx.Response:
-    if request.url.path.endswith("openid-configuration"):
-        configuration = {"issuer": GITHUB_ISSUER, "jwks_uri": f"{GITHUB_ISSUER}/keys"}
-        return httpx.Response(200, json=configuration)
-    public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(KEY.public_key()))
-    return httpx.Response(200, json={"keys": [public | {"kid": "k"}]})
-
-
-def connect(address: str, network: Network) -> HttpClient:
-    return HttpClient(address, HttpOptions(transport=httpx.MockTransport(respond_as_issuer)))
+from tests.support.server.oidc import GRANT, enable_oidc, make_oidc_token
 
 
 @pytest.fixture
 def oidc_api(idle_api: ApiHarness) -> ApiHarness:
     return enable_oidc(idle_api, GRANT)
-
-
-def enable_oidc(api: ApiHarness, *grants: OidcGrant) -> ApiHarness:
-    api.app.state.authentication = Authentication(
-        api.store, api.clock, Oidc(grants, api.clock, connect)
-    )
-    api.tokens["ci"] = make_oidc_token(api)
-    return api
-
-
-def make_oidc_token(api: ApiHarness, **overrides: Any) -> str:
-    now = int(api.clock.now().timestamp())
-    claims = {
-        "iss": GITHUB_ISSUER,
-        "aud": "foretell",
-        "repository": "acme/shop",
-        "ref": "refs/pull/7/merge",
-        "iat": now,
-        "exp": now + 300,
-    } | overrides
-    return jwt.encode(claims, KEY, "RS256", {"kid": "k"})
 
 
 async def test_a_pipeline_can_plan_with_its_oidc_token(oidc_api: ApiHarness) -> None:

@@ -5,9 +5,7 @@ import json
 import os
 import subprocess
 from pathlib import Path
-from typing import Any
 
-import psycopg
 import pytest
 from alembic.script import ScriptDirectory
 
@@ -15,6 +13,7 @@ from foretell.errors import InvalidRequest
 from foretell.server.store import migrations
 from foretell.server.store.migrate import migrate
 from foretell.server.store.queue import make_install_sql
+from tests.support.server.database import execute
 from tests.support.server.live_server import run_server
 
 MIGRATIONS = Path(migrations.__file__).parent
@@ -58,12 +57,6 @@ COLUMN_TYPES = """
 SELECT table_name, column_name, data_type, is_nullable = 'NO' AND column_default IS NULL
 FROM information_schema.columns WHERE table_schema = 'public'
 """
-
-
-def execute(dsn: str, statements: str) -> list[tuple[Any, ...]]:
-    with psycopg.connect(dsn) as connection:
-        cursor = connection.execute(statements.encode())
-        return cursor.fetchall() if cursor.description else []
 
 
 @pytest.mark.parametrize(

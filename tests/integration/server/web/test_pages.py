@@ -5,10 +5,8 @@ import re
 from dataclasses import replace
 from datetime import timedelta
 from hashlib import sha256
-from html import unescape
 
 import pytest
-from httpx import AsyncClient
 
 from foretell.engine.store.rows import Workspace
 from foretell.engine.submit import cancel
@@ -18,24 +16,9 @@ from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.report.markdown.comment import format_comment
 from foretell.server.web import lists
 from foretell.server.web.render import render
-from tests.support.canary import assert_absent
 from tests.support.engine.faulty_store import FaultyStore
-from tests.support.server.api_harness import CANARY
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
-
-NEXT_PUSH = replace(PULL_REQUEST, sha="b" * 40)
-
-
-async def read_page(client: AsyncClient, path: str) -> str:
-    """Return the text of a page on one line."""
-    response = await client.get(path)
-    assert response.status_code == 200, response.text
-    assert_absent(CANARY, response.text)
-    return " ".join(unescape(re.sub("<[^>]*>", "", response.text.replace("</td>", " "))).split())
-
-
-async def find_target(client: AsyncClient, path: str, name: str) -> str:
-    return re.findall(rf'edit=([\w-]+)">{name}<', (await client.get(path)).text)[0]
+from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 
 
 async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:

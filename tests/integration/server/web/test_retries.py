@@ -11,9 +11,9 @@ from foretell.engine.submit import cancel
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.model.result import Done, Unsupported
-from tests.integration.server.web.test_pages import NEXT_PUSH, find_target, read_page
 from tests.support.engine.fakes import RecordingReporter
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
+from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 
 
 async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:

@@ -18,9 +18,9 @@ from foretell.errors import InvalidRequest
 from foretell.server.auth.sign_in import IdentityProvider
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.settings import make_settings, read_settings
-from tests.integration.server.web.test_pages import find_target
 from tests.support.server.fleet import SAME_ORIGIN, Fleet
-from tests.unit.server.auth.test_oidc import KEY, OTHER_KEY, make_jwk
+from tests.support.server.pages import find_target
+from tests.support.server.signing_keys import KEY, OTHER_KEY, make_jwk
 
 ISSUER = "https://login.example.com"
 GRANTS = [

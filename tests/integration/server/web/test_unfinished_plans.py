@@ -19,10 +19,10 @@ from foretell.report.markdown.comment import format_comment
 from foretell.server.api.events import stream_plan_events
 from foretell.server.web.live import _PageUpdater
 from foretell.testing.scripted import CHANGED
-from tests.integration.server.web.test_pages import read_page
 from tests.support.engine.fakes import RecordingReporter
 from tests.support.report.golden_plans import UNCHANGED, Scenario, make_target
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
+from tests.support.server.pages import read_page
 
 
 async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet) -> None:

@@ -10,7 +10,7 @@ from foretell.engine.store.rows import Job, Step
 from foretell.server.store.postgres import open_store
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
-from tests.integration.server.store.test_upgrade import execute
+from tests.support.server.database import execute
 from tests.support.server.installation import PLAN, make_inventory
 from tests.support.server.live_server import run_server
 from tests.support.waiting import TIMEOUT

@@ -9,7 +9,7 @@ from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.topics import list_topics
 from tests.support.kubernetes.findings import compare_row, find, make, summarize, workload
-from tests.unit.kubernetes.findings.test_references import CONFIG, EXTERNAL, FLUX, SECRET, reader
+from tests.support.kubernetes.references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 
 NOTE, BREAKS = ["note missing-object"], ["breaks missing-object"]
 DATABASE = make("postgresql.cnpg.io/v1/Cluster", "orders")

@@ -11,7 +11,7 @@ from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.topics import list_topics
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import find, make, service, summarize, workload
-from tests.unit.kubernetes.findings.test_references import RBAC, binding, ingress, mounter, reader
+from tests.support.kubernetes.references import RBAC, binding, ingress, mounter, reader
 
 API, WEB = workload(), workload("storefront")
 NO_PORT, NO_PODS = "missing-key-or-port", "empty-selector"

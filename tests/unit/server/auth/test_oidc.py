@@ -37,19 +37,13 @@ from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from foretell.testing.clock import ManualClock
+from tests.support.server.signing_keys import KEY, OTHER_KEY, make_jwk
 
-KEY = rsa.generate_private_key(65537, 2048)
-OTHER_KEY = rsa.generate_private_key(65537, 2048)
 SHOP = Workspace(WorkspaceId("11111111-0000-4000-8000-000000000000"), "shop", "Shop")
 LAB = Workspace(WorkspaceId("22222222-0000-4000-8000-000000000000"), "lab", "Lab")
 GRANT = OidcGrant(
     workspace="shop", audience="foretell", repository="acme/shop", ref="refs/pull/*/merge"
 )
-
-
-def make_jwk(key: Any, kid: str = "k1", **overrides: Any) -> dict[str, Any]:
-    public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key()))
-    return public | {"kid": kid, "use": "sig", "alg": "RS256"} | overrides
 
 
 @dataclass

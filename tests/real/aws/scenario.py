@@ -16,16 +16,15 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.aws.providers import format_requirements, install_providers
-from tests.real.conftest import find_real_program, gitea, real_program
-from tests.real.merges.test_gitea import WORKFLOW, start
+from tests.real.aws.providers import format_requirements, install_providers
+from tests.support.forges.apply_workflow import WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, Gitea
 from tests.support.git import write_files
+from tests.support.paths import ROOT
 from tests.support.terraform.plan_text import list_missing
 
-__all__ = ["find_real_program", "gitea", "real_program"]
 SHOP = (Path(__file__).parent / "shop.tf").read_text()
-RECORDING = Path(__file__).parents[1] / "unit/terraform/plan/aws_plan.json"
+RECORDING = ROOT / "tests/unit/terraform/plan/aws_plan.json"
 MOTO = Path(sys.prefix, "moto/bin/moto_server")
 PROVIDERS = ("aws", "archive")
 SETUP = f"""\

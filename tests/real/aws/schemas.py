@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from foretell.terraform.plan import resource_types as tables
-from tests.aws.providers import PINS, format_requirements, install_providers
+from tests.real.aws.providers import PINS, format_requirements, install_providers
 from tests.support.tools.build import find_or_build
 
 Attributes = Mapping[str, Mapping[str, Any]]

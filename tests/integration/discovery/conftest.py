@@ -1,0 +1,34 @@
+"""Run auto-detection on two revisions of a repository."""
+
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import Any
+
+import pytest
+
+from foretell.discovery.revisions import (
+    RepositoryOrigin,
+    RepositoryRevision,
+    RevisionInventories,
+    find_inventory,
+    read_inventories,
+)
+from tests.support.discovery import Discover
+from tests.support.git import Files, write_files
+from tests.support.kubernetes.gitops import URL
+
+
+@pytest.fixture
+def discover(tmp_path: Path) -> Discover:
+    def read(
+        files: Files, edits: Files | None = None, url: str = URL, **options: Any
+    ) -> RevisionInventories:
+        revisions = []
+        for name, content in (("base", files), ("head", {**files, **(edits or {})})):
+            folder = Path(mkdtemp(dir=tmp_path))
+            write_files(folder, content)
+            revisions.append(RepositoryRevision(name, folder, find_inventory(folder)))
+        origin = RepositoryOrigin(url, folder_name="shop")
+        return read_inventories(revisions[0], revisions[1], origin, **options)
+
+    return read

@@ -1,0 +1,70 @@
+"""A repository with Terraform stacks, and a function that plans its last commit."""
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+import structlog
+
+from foretell.cli.app import run
+from tests.support.terraform.stack_plans import INVENTORY, NEW_PASSWORD, Plan
+from tests.support.terraform.stack_repository import PASSWORD, StackRepository
+
+
+@pytest.fixture
+def program(
+    request: pytest.FixtureRequest,
+    real_program: Callable[[str], Path],
+    monkeypatch: pytest.MonkeyPatch,
+) -> Path:
+    path = real_program(getattr(request, "param", "tofu"))
+    monkeypatch.setenv("FORETELL_TERRAFORM", str(path))
+    return path
+
+
+@pytest.fixture
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StackRepository]:
+    repository = StackRepository(tmp_path / "shop", tmp_path / "states")
+    repository.create(["dev"], "planKey: {env: PLAN_KEY}")
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_WORKER_CONCURRENCY", "1")  # a reader must not block its upstream
+    monkeypatch.setenv("PLAN_KEY", "k" * 32)
+    monkeypatch.chdir(repository.folder)
+    yield repository
+    structlog.reset_defaults()
+
+
+@pytest.fixture
+def plan(repository: StackRepository, capsys: pytest.CaptureFixture[str]) -> Plan:
+    """Commit and plan the work tree, and return the targets by `environment/stack`."""
+
+    def plan(*arguments: str, secrets: Sequence[str] = (PASSWORD, NEW_PASSWORD)) -> dict[str, Any]:
+        repository.commit()
+        capsys.readouterr()
+        run(["plan", "--local", "-o", "json", "--base", "HEAD~", "--head", "HEAD", *arguments])
+        output = capsys.readouterr()
+        is_leaked = any(secret in output.out + output.err for secret in secrets)
+        assert not is_leaked
+        document = json.loads(output.out)
+        return {
+            _name_target(plan, target): target
+            for plan in (document if isinstance(document, list) else [document])
+            for target in plan["targets"]
+        }
+
+    return plan
+
+
+def _name_target(plan: Any, target: Any) -> str:
+    return f"{target['environmentName']}/{plan['deployment']['slug']}"
+
+
+@pytest.fixture
+def shop(repository: StackRepository) -> StackRepository:
+    """Return a repository without stacks, whose inventory only turns Terraform on."""
+    repository.git("rm", "-rq", "live", "modules")
+    repository.write("inventory.yaml", INVENTORY)
+    return repository

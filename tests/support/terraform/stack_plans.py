@@ -1,0 +1,25 @@
+"""Summarize the planned targets of a repository with Terraform stacks."""
+
+from collections.abc import Callable
+from typing import Any
+
+NEW_PASSWORD = "canary-Zq81-new"
+Plan = Callable[..., dict[str, Any]]
+
+
+def summarize(targets: dict[str, Any]) -> dict[str, str]:
+    """Return the actions of each affected target, or else its state."""
+    return {
+        name: " ".join(item["action"] for item in (target["diff"] or {}).get("resources", ()))
+        or f"{target['status']} {target['hasChanges']}"
+        for name, target in targets.items()
+        if target["affected"]
+    }
+
+
+INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
+
+
+def get_message(targets: dict[str, Any], name: str) -> str:
+    message: str = targets[name]["message"]
+    return message
