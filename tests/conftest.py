@@ -1,4 +1,4 @@
-"""An empty, migrated PostgreSQL database for every test that asks for one."""
+"""Settings and fixtures for all suites: isolation between tests, PostgreSQL and OPA."""
 
 import asyncio
 import gc
@@ -6,6 +6,7 @@ import os
 import signal
 import tempfile
 from collections.abc import Iterator
+from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -21,6 +22,7 @@ from foretell.server.store.migrate import migrate
 from foretell.system.programs import OPA
 from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
+from tests.support.shared_sandbox import open_shared_sandbox
 from tests.support.tools.downloads import find_program
 
 pytest.register_assert_rewrite("tests.support.everyday.server")
@@ -99,6 +101,15 @@ def _restore_logging() -> Iterator[None]:
     config = structlog.get_config()
     yield
     structlog.configure(**config)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _share_sandbox() -> Iterator[None]:
+    """Give all servers and pipelines in this process the same sandbox."""
+    with open_shared_sandbox() as sandbox, pytest.MonkeyPatch.context() as monkeypatch:
+        for module in ("foretell.server.setup", "foretell.cli.plan.comment"):
+            monkeypatch.setattr(f"{module}.FunctionSandbox", lambda **_: nullcontext(sandbox))
+        yield
 
 
 @pytest.fixture(scope="session")
