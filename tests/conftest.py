@@ -43,6 +43,7 @@ settings.load_profile("foretell")
 
 SERVER_VARIABLE = "FORETELL_TEST_DATABASE_URL"
 _database_numbers = count(1)
+_directory_numbers = count(1)
 
 # Git sets these for hooks and `rebase --exec`. The git programs that tests start would write to
 # that repository, whatever their folder is.
@@ -101,6 +102,17 @@ def _restore_logging() -> Iterator[None]:
     config = structlog.get_config()
     yield
     structlog.configure(**config)
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path) -> Path:
+    """Return a path that no earlier test had.
+
+    pytest reuses the names of deleted directories, but Argo CD caches repositories by their path.
+    """
+    directory = tmp_path / f"test{next(_directory_numbers)}"
+    directory.mkdir()
+    return directory
 
 
 @pytest.fixture(scope="session", autouse=True)
