@@ -37,7 +37,7 @@ class Processes:
             self._running[name] = subprocess.Popen(
                 [*wrapper, *argv],
                 cwd=self._folder,
-                env=dict(env),
+                env={"GOGC": "400", **env},  # Go servers trade memory for less CPU time
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

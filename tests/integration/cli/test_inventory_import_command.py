@@ -54,7 +54,7 @@ class _ArgoCdHandler(BaseHTTPRequestHandler):
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", TOKEN)
     with ThreadingHTTPServer(("127.0.0.1", 0), _ArgoCdHandler) as http_server:
-        thread = Thread(target=http_server.serve_forever)
+        thread = Thread(target=http_server.serve_forever, args=(0.05,))
         thread.start()
         try:
             yield f"http://127.0.0.1:{http_server.server_port}"

@@ -22,7 +22,7 @@ from tests.support.helm.remote import (
 @pytest.fixture
 def remote() -> Iterator[FakeRemote]:
     remote = FakeRemote()
-    thread = threading.Thread(target=remote.http.serve_forever, daemon=True)
+    thread = threading.Thread(target=remote.http.serve_forever, args=(0.05,), daemon=True)
     thread.start()
     yield remote
     remote.http.shutdown()

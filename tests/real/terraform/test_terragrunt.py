@@ -191,7 +191,7 @@ def test_a_plan_does_not_create_the_bucket(units: Units, monkeypatch: pytest.Mon
     units.replace("inventory.yaml", "{planKey", "{env: [TG_BACKEND_BOOTSTRAP], planKey")
     units.commit()
     with HTTPServer(("127.0.0.1", 0), EmptyS3) as server:
-        Thread(target=server.serve_forever).start()
+        Thread(target=server.serve_forever, args=(0.05,)).start()
         units.add_unit("remote", _S3.replace("PORT", str(server.server_port)))
         try:
             target = units.plan()["dev/remote"]

@@ -33,7 +33,7 @@ def server(certificate: Path) -> Iterator[str]:
     context.load_cert_chain(certificate)
     with HTTPServer(("127.0.0.1", 0), _ApplicationHandler) as http_server:
         http_server.socket = context.wrap_socket(http_server.socket, server_side=True)
-        thread = Thread(target=http_server.serve_forever)
+        thread = Thread(target=http_server.serve_forever, args=(0.05,))
         thread.start()
         try:
             yield f"https://127.0.0.1:{http_server.server_port}"
