@@ -49,3 +49,10 @@ def test_no_module_imports_a_test_module() -> None:
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert result.returncode == 1, f"move the shared code to tests/support:\n{result.stdout}"
+
+
+def test_every_package_has_a_test_directory_of_its_name() -> None:
+    packages = {path.parent.name for path in ROOT.glob("src/foretell/*/__init__.py")}
+    tested = {path.relative_to(ROOT).parts[2] for path in ROOT.glob("tests/*/*/**/test_*.py")}
+
+    assert tested == packages

@@ -17,6 +17,7 @@ from foretell.system.settings import make_settings
 from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
 from tests.support.argocd.server import ArgoCd, start_argo_cd
+from tests.support.everyday.plans import Shop, make_shop
 from tests.support.forges.gitea_server import Gitea, start_gitea
 from tests.support.kubernetes.api_server import Kubernetes, start_kubernetes
 from tests.support.kubernetes.gitops import CANARY, Planner
@@ -290,3 +291,12 @@ async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncI
     )
     async with agent_tools(settings, environ={"PASSWORD": CANARY}) as tools:
         yield Planner(tools, tmp_path)
+
+
+@pytest.fixture
+def shop(real_program: Callable[[str], Path], tmp_path: Path, monkeypatch, capsys) -> Shop:
+    """Return a repository whose pull requests are planned with the real tools."""
+    programs = {"HELM": "helm4", "KUSTOMIZE": "kustomize", "HELMFILE": "helmfile", "OPA": "opa"}
+    for name, program in programs.items():
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+    return make_shop(tmp_path, monkeypatch, capsys)

@@ -10,7 +10,7 @@ from threading import Thread
 
 import yaml
 
-from tests.real.conformance.scenario import KINDS
+from tests.real.kubernetes.conformance.scenario import KINDS
 from tests.support.argocd.server import ArgoCd, start_argo_cd
 from tests.support.forges.git_server import serve_git
 from tests.support.kubernetes.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes

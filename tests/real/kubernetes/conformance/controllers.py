@@ -14,9 +14,9 @@ from typing import ClassVar
 import yaml
 
 from foretell.text.nested import get_field, get_map, get_maps
-from tests.real.conformance.objects import LiveObjects, is_terminating
-from tests.real.conformance.scenario import ROOT, Json, Scenario
-from tests.real.conformance.servers import Servers
+from tests.real.kubernetes.conformance.objects import LiveObjects, is_terminating
+from tests.real.kubernetes.conformance.scenario import ROOT, Json, Scenario
+from tests.real.kubernetes.conformance.servers import Servers
 from tests.support.waiting import TIMEOUT
 
 _MAX_STEPS = 30

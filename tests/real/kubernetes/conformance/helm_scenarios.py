@@ -2,8 +2,16 @@
 
 from typing import Any
 
-from tests.real.conformance.flux_scenarios import OWNERS, flux
-from tests.real.conformance.scenario import NS, Scenario, chart, config, crd, deployment, document
+from tests.real.kubernetes.conformance.flux_scenarios import OWNERS, flux
+from tests.real.kubernetes.conformance.scenario import (
+    NS,
+    Scenario,
+    chart,
+    config,
+    crd,
+    deployment,
+    document,
+)
 from tests.support.git import Files
 
 KEEP = {"helm.sh/resource-policy": "keep"}

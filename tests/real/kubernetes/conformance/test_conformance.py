@@ -17,10 +17,10 @@ from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map
-from tests.real.conformance import argo_scenarios, flux_scenarios, helm_scenarios
-from tests.real.conformance.controllers import ArgoController, Controller, FluxController
-from tests.real.conformance.scenario import NS, URL, Json, Scenario
-from tests.real.conformance.servers import start_servers
+from tests.real.kubernetes.conformance import argo_scenarios, flux_scenarios, helm_scenarios
+from tests.real.kubernetes.conformance.controllers import ArgoController, Controller, FluxController
+from tests.real.kubernetes.conformance.scenario import NS, URL, Json, Scenario
+from tests.real.kubernetes.conformance.servers import start_servers
 from tests.support.argocd.repository import Repository
 from tests.support.git import Files, run_git
 from tests.support.kubernetes.api_server import FindProgram

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from tests.real.conformance.scenario import (
+from tests.real.kubernetes.conformance.scenario import (
     APP,
     LABEL,
     MIXED_EDITS,

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.real.conformance.scenario import (
+from tests.real.kubernetes.conformance.scenario import (
     APP,
     LABEL,
     MIXED_EDITS,
