@@ -21,7 +21,11 @@ def _choose_singular_or_plural(count: int, singular: str, plural: str) -> str:
 
 
 def join_names(names: Sequence[str], limit: int = 3) -> str:
-    """Join the first `limit` names and count the others: `a, b, c and 2 more`."""
+    """Join the first `limit` names and count the others.
+
+    >>> join_names(["eu-1", "eu-2", "us-1", "us-2"], limit=2)
+    'eu-1, eu-2 and 2 more'
+    """
     omitted = len(names) - limit
     return ", ".join(names[:limit]) + (f" and {omitted} more" if omitted > 0 else "")
 
@@ -37,10 +41,18 @@ def shorten(text: str, limit: int) -> str:
 
 
 def abbreviate_hashes(text: str) -> str:
-    """Cut each commit or digest in `text` to seven characters, as Git does."""
+    """Cut each commit or digest in `text` to seven characters, as Git does.
+
+    >>> abbreviate_hashes("web:04e7f92c5b1d8a3e6f70")
+    'web:04e7f92'
+    """
     return _HASH.sub(r"\1", text)
 
 
 def truncate(text: str, max_bytes: int) -> str:
-    """Cut text to at most `max_bytes` bytes of UTF-8, without splitting a character."""
+    """Cut text to at most `max_bytes` bytes of UTF-8, without splitting a character.
+
+    >>> truncate("café", max_bytes=4)
+    'caf'
+    """
     return text.encode(errors="replace")[:max_bytes].decode(errors="ignore")
