@@ -8,11 +8,14 @@ export UV_LINK_MODE ?= copy
 export UV_SYSTEM_CERTS ?= 1
 # Without bytecode, each process that a test starts would compile the changed modules again.
 unexport PYTHONDONTWRITEBYTECODE
+WORKERS ?= auto
+PYTEST = $(BIN)/pytest -q --numprocesses=$(WORKERS) --dist=worksteal
+SUITES := tests/integration tests/contract tests/unit
 DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo demo-server demo-operator test test-python test-e2e check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo demo-server demo-operator test test-slow test-all test-python check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-16s %s\n", $$1, $$2}'
@@ -40,9 +43,13 @@ demo-server: setup ## plan the RFCs' examples on a server, with fake Argo CD, HC
 demo-operator: setup ## approve a TerraformPlan with kubectl, on a real API server
 	$(BIN)/python -m tests.real.operator_demo
 
-# Three workers keep two cores busy, because some tests wait.
-test: setup ## run the unit, contract and integration tests
-	$(BIN)/pytest -q -n 3 tests/unit tests/contract tests/integration
+test: setup ## run the fast tests, before each commit
+	$(PYTEST) -m "not slow" $(SUITES)
+
+test-slow: setup ## run the tests that `make test` leaves out, except those with real tools
+	$(PYTEST) -m slow tests/e2e $(SUITES)
+
+test-all: test test-slow test-real ## run the fast, slow and real-tool tests
 
 # Regular expressions, pickles and asyncio differ between versions of Python.
 test-python: setup ## run a short selection of tests with another Python: PYTHON=/usr/bin/python3
@@ -51,9 +58,6 @@ test-python: setup ## run a short selection of tests with another Python: PYTHON
 	$(UV) pip install --quiet --no-deps --python .venv/other/bin/python --editable .
 	.venv/other/bin/pytest -q -n 2 tests/unit/secrets tests/unit/kubernetes/test_variables.py \
 		tests/unit/forges/test_github_auth.py tests/integration/system/test_sandbox.py
-
-test-e2e: setup ## run the installed program: signals, crashes, invalid requests
-	$(BIN)/pytest -q -n 2 tests/e2e
 
 check: format lint types imports docs docs-site ## check format, lint, types, imports and docs
 
@@ -89,7 +93,7 @@ real-programs: setup ## download or build the programs for test-real
 	$(BIN)/python tests/support/tools/build.py
 
 test-real: real-programs ## test against real programs, such as Helm and Argo CD
-	$(BIN)/pytest -q -n 3 tests/real
+	$(PYTEST) tests/real
 
 test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
 	$(UV) venv --quiet --allow-existing --python $(PYTHON) .venv/moto
@@ -113,7 +117,7 @@ chaos: setup ## kill servers, workers and connections, and check that nothing is
 	$(BIN)/python -m tests.partition
 
 fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
-	$(BIN)/pytest -q -n 3 -m hypothesis --hypothesis-profile=fuzz tests/unit
+	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit
 	$(BIN)/python -m tests.fuzz
 
 version: setup ## copy the version from pyproject.toml to the chart and the OpenAPI description

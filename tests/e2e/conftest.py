@@ -7,6 +7,10 @@ import pytest
 from tests.support.server.installation import Installation, open_installation
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker("slow")
+
+
 @pytest.fixture
 def installation() -> Iterator[Installation]:
     with open_installation() as installation:

@@ -37,6 +37,7 @@ def run_python(code: str) -> str:
     return process.stdout
 
 
+@pytest.mark.slow
 def test_the_examples_print_what_the_guide_says_and_nothing_else() -> None:
     expected = read_code_block(PAGE, "routine neutral")
     assert run_python(read_code_block(PAGE, "foretell.plan(")) == expected
@@ -73,6 +74,7 @@ async def test_in_an_event_loop_it_points_to_the_async_form() -> None:
         foretell.plan("shop")
 
 
+@pytest.mark.slow
 def test_a_crash_is_logged_and_not_printed(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
     async def crash(*_: object) -> None:
         raise KeyError("canary-" + "8Hq2v")

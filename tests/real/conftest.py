@@ -2,7 +2,7 @@
 
 import os
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
@@ -46,11 +46,8 @@ _shared_servers = ExitStack()
 T = TypeVar("T")
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    real_tests = Path(__file__).parent
-    for item in items:
-        if item.path.is_relative_to(real_tests):
-            item.add_marker("real")
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker("real")
 
 
 class _Scheduling(LoadFileScheduling):  # type: ignore[misc]
@@ -86,6 +83,13 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
         if nextitem is None or _find_group(nextitem.nodeid) != _find_group(item.nodeid):
             _shared.clear()
             _shared_servers.close()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
+    """Start more workers than there are cores, because these tests often wait for servers."""
+    cores = yield
+    return cores + 1
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _Scheduling:

@@ -277,6 +277,7 @@ def find_slow_text(pattern: re.Pattern[Any], *, anchored: bool = False) -> tuple
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PATTERNS)
 def test_a_pattern_takes_linear_time(name: str) -> None:
     for pattern in PATTERNS[name]:

@@ -640,6 +640,7 @@ def test_an_expression_that_fails_has_a_warning(command: DiffCommand, write: Wri
     )
 
 
+@pytest.mark.slow
 def test_an_endless_expression_is_stopped(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['last(repeat(.))']\n")
@@ -763,6 +764,7 @@ def test_errors_do_not_contain_a_token_from_an_address(command: DiffCommand) -> 
 # Markdown and HTML
 
 
+@pytest.mark.slow
 def test_markdown_fits_the_size_limit_and_counts_omitted_parts(
     command: DiffCommand, write: Write
 ) -> None:
@@ -778,6 +780,7 @@ def test_markdown_fits_the_size_limit_and_counts_omitted_parts(
     assert "diffs left out to fit the comment" in out
 
 
+@pytest.mark.slow
 def test_a_table_of_long_names_leaves_room_for_diffs(command: DiffCommand, write: Write) -> None:
     before = "---\n".join(
         (CONFIG % "x").replace("name: c", f"name: {'n' * 240}{index}") for index in range(300)

@@ -204,6 +204,7 @@ async def test_the_inventory_names_the_default_branch_if_git_cannot(repository: 
     assert list_slugs(await discover_sides(repository)) == (["web"], ["api", "web"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--local"]])
 def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
     repository: Path, options: list[str]

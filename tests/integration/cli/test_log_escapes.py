@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = r"""
 import structlog
 from foretell.system.log import configure_logging
@@ -13,6 +15,7 @@ structlog.get_logger().info("request", path="/\x1b[2J\u202e")
 """
 
 
+@pytest.mark.slow
 def test_control_characters_are_escaped() -> None:
     """Runs in a child process, because the configuration of the log is global."""
     result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, check=True)

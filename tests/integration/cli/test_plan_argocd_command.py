@@ -326,6 +326,7 @@ def propose(
     argocd.repository(URL).release(commit_file(clone, "top/children.yaml"), proposed)
 
 
+@pytest.mark.slow
 def test_children_of_a_redefined_app_of_apps_are_planned(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -341,6 +342,7 @@ def test_children_of_a_redefined_app_of_apps_are_planned(
     assert set(argocd.applications) == {"top", "teams", "a", "same"}
 
 
+@pytest.mark.slow
 def test_the_limit_for_nested_apps_of_apps_is_reported(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

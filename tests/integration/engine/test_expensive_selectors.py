@@ -22,6 +22,8 @@ from foretell.model.verdict import VerdictStatus
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.support.engine.harness import EngineHarness, make_policy
 
+pytestmark = pytest.mark.slow
+
 TOO_EXPENSIVE = "too much time or memory"
 TEN = str(list(range(10)))
 ENDLESS = reduce(lambda body, name: f"{TEN}.all({name}, {body})", "abcdefghijkl", "true")

@@ -135,6 +135,7 @@ def scenario(request: pytest.FixtureRequest) -> Scenario:
     return scenario
 
 
+@pytest.mark.slow
 async def test_a_plan_in_memory_gives_the_report_of_a_server(
     harness: EngineHarness, scenario: Scenario
 ) -> None:

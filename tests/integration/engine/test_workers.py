@@ -30,6 +30,8 @@ from tests.support.engine.harness import EngineHarness, make_policy, make_resour
 from tests.support.paths import ROOT
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 INTERRUPT_EVERY = 100
 
 

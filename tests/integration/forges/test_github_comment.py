@@ -271,6 +271,7 @@ async def test_the_result_is_written_after_rate_limits_have_ended(harness: Repor
     assert harness.fake.clock.now() - started_at >= timedelta(seconds=2 + 1 + 3 * 60)
 
 
+@pytest.mark.slow
 async def test_many_pull_requests_at_once_all_get_their_comment(harness: ReporterHarness) -> None:
     harness.fake.rate_limits = RateLimitCounter(Limits(writes_per_minute=15))
     plans = []

@@ -194,6 +194,7 @@ async def test_planning_one_deployment_of_a_draft_passes_no_check(head: HeadHarn
     assert (len(head.comments), head.list_checks()) == (1, {"foretell / plan": "action_required"})
 
 
+@pytest.mark.slow
 async def test_a_rerun_plans_all_deployments_again(head: HeadHarness) -> None:
     head.outcomes = {"api": BROKEN, "web": BROKEN}
     await head.process(head.pull.event("opened"))

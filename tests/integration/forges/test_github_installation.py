@@ -38,6 +38,8 @@ from tests.support.forges.github_events import SECRET, send_event
 from tests.support.services.github import FakeGithub, app_key, serve_github, shapes
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 CHECKS = {"foretell / production / eu", "foretell / production / us"}
 
 

@@ -81,6 +81,7 @@ def test_an_unmodified_file_is_planned_as_it_is_committed(
     assert "changed file" not in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_submodule_counts_only_if_it_changes(capsys: pytest.CaptureFixture[str]) -> None:
     def point_to(digit: str) -> None:
         run_git(Path(), "update-index", "--add", "--cacheinfo", f"160000,{digit * 40},vendor")

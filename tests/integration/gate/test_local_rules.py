@@ -32,6 +32,7 @@ def commit(folder: Path, text: str) -> None:
     commit_files(folder, {"inventory.yaml": text})
 
 
+@pytest.mark.slow
 def test_a_local_plan_uses_the_rules_of_both_revisions(
     tmp_path: Path,
     cache_with_opa: Path,
@@ -125,6 +126,7 @@ def test_a_local_plan_saves_the_input_of_rules_and_fails_for_a_missing_field(
     structlog.reset_defaults()
 
 
+@pytest.mark.slow
 def test_an_unusable_output_folder_is_an_error_before_the_plan(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

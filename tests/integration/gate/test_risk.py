@@ -67,6 +67,7 @@ def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[
     structlog.reset_defaults()
 
 
+@pytest.mark.slow
 def test_only_versions_and_their_copies_are_routine(assess: Assess) -> None:
     assert assess(edit(("a.io/job:1.2.3", "a.io/job:1.2.4"), ("a" * 64, "b" * 64))) == "routine"
     for replacement in (
@@ -85,6 +86,7 @@ def test_only_versions_and_their_copies_are_routine(assess: Assess) -> None:
     assert assess(edit(("version: 1.2.4", "version: latest"))) == "review"
 
 
+@pytest.mark.slow
 def test_each_changed_file_counts(assess: Assess) -> None:
     assert assess({"docs/a.md": "a", "cluster/web.yaml": f"# web\n{WEB}"}) == "none"
     for path in ("main.go", "CODEOWNERS", ".github/workflows/a.md", "cluster/Taskfile.yml"):

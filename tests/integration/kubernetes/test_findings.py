@@ -118,6 +118,7 @@ def test_owners_are_reported_once(
     assert " ".join(capsys.readouterr().out.split()).count(advice) == 1
 
 
+@pytest.mark.slow
 def test_argo_cd_applies_client_side(capsys: pytest.CaptureFixture[str]) -> None:
     Path("shop/config.yaml").write_text(manifest("ConfigMap", "shop", data={"a": "b " * 140_000}))
     assert plan(capsys) == (3, ["shop: fails too-large ConfigMap/store/shop"])

@@ -109,6 +109,7 @@ def test_check_reports_errors_with_file_and_line(
     assert "good.rego" not in output
 
 
+@pytest.mark.slow
 def test_check_ignores_tests_and_examples_in_a_folder(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -56,6 +56,7 @@ def read_output(capsys: pytest.CaptureFixture[str]) -> list[str]:
     return [line for line in capsys.readouterr().out.splitlines() if "[info" not in line]
 
 
+@pytest.mark.slow
 async def test_eval_evaluates_a_rule_on_every_target_of_a_plan(
     harness: PolicyHarness, server: None, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -105,6 +106,7 @@ async def test_eval_of_invalid_manifests_is_an_error(
     assert second == "production / us-1: denied by finds.rego: us-1 becomes B"
 
 
+@pytest.mark.slow
 async def test_a_recorded_example_has_the_input_and_the_messages(
     harness: PolicyHarness, server: None, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -125,6 +127,7 @@ async def test_a_recorded_example_has_the_input_and_the_messages(
     assert await run_cli("policy", "test", str(tmp_path), "--record", plan.id, "--rule", "no") == 1
 
 
+@pytest.mark.slow
 async def test_targets_that_differ_only_in_punctuation_get_their_own_examples(
     harness: PolicyHarness, server: None, tmp_path: Path
 ) -> None:
@@ -152,6 +155,7 @@ async def test_the_api_returns_the_policy_input(harness: PolicyHarness, server: 
     assert response.json()["manifest"]["has_changes"] is True
 
 
+@pytest.mark.slow
 async def test_the_api_parses_manifests_within_limits(harness: PolicyHarness, server: None) -> None:
     plan = await plan_targets(harness, **{"eu-1": True, "us-1": True})
     invocation = plan.targets[0].agents[0].invocation

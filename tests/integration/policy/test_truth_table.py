@@ -65,6 +65,7 @@ def _get_conclusions(report: PlanReport) -> tuple[int, int, Conclusion]:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mandatory", [True, False], ids=["mandatory", "advisory"])
 async def test_every_report_has_the_denials_and_errors(
     harness: PolicyHarness, mandatory: bool, subtests: pytest.Subtests
@@ -104,6 +105,7 @@ def _check_reports(report: PlanReport, outcome: str, *, mandatory: bool) -> None
     assert document["summary"]["validationErrors"] == (outcome == "errs")
 
 
+@pytest.mark.slow
 async def test_a_failing_rule_does_not_change_the_verdicts_of_others(
     harness: PolicyHarness,
 ) -> None:

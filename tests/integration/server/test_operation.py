@@ -23,6 +23,8 @@ from tests.support.server.live_server import LiveServer, run_server
 from tests.support.services.github import app_key, serve_github
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 WEB = "/v1/workspaces/shop/deployments/web"
 CANARY = "canary-7Hq2vXw9"
 

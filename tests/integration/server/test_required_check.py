@@ -16,6 +16,8 @@ from tests.support.server.hosted_repository import (
     make_config_map,
 )
 
+pytestmark = pytest.mark.slow
+
 FILES = {"app/theme.yaml": make_config_map("theme")}
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 README = {"README.md": "Shop"}

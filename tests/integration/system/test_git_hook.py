@@ -5,6 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 TESTS = Path(__file__).parents[2]
 TEST_THAT_COMMITS = (
     "unit/terraform/test_repositories.py::test_the_head_counts_only_for_its_own_repository"

@@ -314,6 +314,7 @@ for start in (start_program, start_sandbox):
 """
 
 
+@pytest.mark.slow
 async def test_the_event_loop_can_end_while_a_child_is_starting() -> None:
     """An error in one task ends a command while its other tasks are at any point of their work."""
     limits = replace(LIMITS, memory_bytes=1024 * MIB)

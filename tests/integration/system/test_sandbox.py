@@ -178,6 +178,7 @@ async def test_a_step_that_needs_too_much_memory_is_named(functions: FunctionSan
     assert await functions.run(eval, "1 + 1") == 2
 
 
+@pytest.mark.slow
 async def test_a_child_that_retains_too_much_memory_is_replaced(functions: FunctionSandbox) -> None:
     first = await functions.run(os.getpid)
     assert await functions.run(os.getpid) == first

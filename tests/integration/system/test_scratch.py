@@ -68,6 +68,7 @@ def wait_until(is_done: Callable[[], bool]) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self").exists(), reason="needs /proc to find processes")
 def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> None:
     plans, tree = tmp_path / "plans", tmp_path / "tree"

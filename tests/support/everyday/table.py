@@ -152,10 +152,6 @@ EDITS: Mapping[str, Edit] = {
 SHORT_PART = (
     ("replicas", "flux"),
     ("image", "argo-cd"),
-    ("reference to nothing", "kustomize"),
-    ("value behind an API", "flux"),
-    ("chart version", "helm"),
-    ("removed", "argo-cd"),
 )
 """The edits and routes that `make test` runs."""
 

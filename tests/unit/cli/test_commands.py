@@ -20,18 +20,21 @@ def list_imported_modules(*arguments: str) -> set[str]:
     return set(process.stdout.split())
 
 
+@pytest.mark.slow
 def test_a_command_loads_no_other_command() -> None:
     modules = list_imported_modules("tfplan", "--help")
     assert "foretell.cli.tfplan" in modules
     assert modules.isdisjoint({"foretell.cli.plan.command", "foretell.system.settings", "httpx"})
 
 
+@pytest.mark.slow
 def test_a_command_without_a_server_does_not_import_one() -> None:
     modules = list_imported_modules("agents")
     assert "foretell.engine.local" in modules
     assert modules.isdisjoint({"fastapi", "uvicorn", "psycopg", "pgqueuer"})
 
 
+@pytest.mark.slow
 def test_a_local_plan_imports_no_database(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
@@ -107,6 +110,7 @@ def test_an_invalid_option_is_explained_in_plain_words(
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
     steps = "gate.assumptions gate.pull_request kubernetes.gitops.agent kubernetes.helm.pull.logins"

@@ -104,6 +104,7 @@ def _find_problems(schema: Any, call: Call) -> list[str]:
     return differences
 
 
+@pytest.mark.slow
 async def test_a_context_has_at_most_1000_statuses() -> None:
     fake = make_fake_github()
     fake.rate_limits.limits = type(fake.rate_limits.limits)(10_000, 10_000)

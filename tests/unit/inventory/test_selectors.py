@@ -181,6 +181,7 @@ VALUES = st.recursive(
 STEPS = st.lists(RANDOM_KEYS.map(lambda key: f"['{key}']" if "-" in key else f".{key}"), max_size=4)
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.dictionaries(RANDOM_KEYS, VALUES), st.lists(STEPS, min_size=1, max_size=3))
 def test_unused_keys_never_change_the_result(

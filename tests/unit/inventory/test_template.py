@@ -191,6 +191,7 @@ async def test_templates_with_huge_results_are_stopped(
     assert await templates.render("{{ release.name }}", VARIABLES) == "web"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "template",
     [

@@ -209,6 +209,7 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path, commits)
 
 
+@pytest.mark.slow
 async def test_a_backlog_of_more_than_thirty_pull_requests_is_applied(project: Project) -> None:
     for number in range(1, 62):
         await project.merge(*([f"stack {number}"] if number % 20 == 1 else []))

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import accumulate, pairwise
 
+import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
@@ -123,17 +124,20 @@ def for_every_step(check):
     return test
 
 
+@pytest.mark.slow
 @for_every_step
 def test_a_finished_plan_never_changes(before, after):
     assert all(plan in after.plans for plan in before.plans if plan.is_finished)
 
 
+@pytest.mark.slow
 @for_every_step
 def test_an_approval_is_never_withdrawn(before, after):
     approvers = {plan.name: plan.approved_by for plan in after.plans}
     assert all(plan.approved_by in ("", approvers[plan.name]) for plan in before.plans)
 
 
+@pytest.mark.slow
 @for_every_step
 def test_at_most_one_plan_is_unfinished(before, after):
     assert sum(not plan.is_finished for plan in after.plans) <= 1
@@ -144,6 +148,7 @@ def test_at_most_one_plan_is_unfinished(before, after):
     )
 
 
+@pytest.mark.slow
 @for_every_step
 def test_no_apply_starts_that_the_approval_does_not_cover(before, after):
     snapshot, job = after.snapshot, after.snapshot.history.active
@@ -164,6 +169,7 @@ def test_no_apply_starts_that_the_approval_does_not_cover(before, after):
         assert (job.expect_plan, job.inputs_hash) == (plan.plan_hash, plan.inputs_hash)
 
 
+@pytest.mark.slow
 @for_every_step
 def test_replaying_results_gives_the_same_state(before, after):
     run = after.snapshot.history.last_run

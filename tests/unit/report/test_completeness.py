@@ -80,6 +80,7 @@ def make_report(edit: RandomEdit) -> CommitReport:
     return CommitReport.from_plan(Scenario(targets).report())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100))
 def test_no_changed_value_is_left_out_silently(seed: int) -> None:
     edit = RandomEdit(seed)

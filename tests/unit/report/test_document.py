@@ -26,6 +26,7 @@ def round_trip(report: PlanReport) -> PlanReport:
     return read_report(json.loads(encode_report(report)))
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds)
 def test_a_document_survives_a_round_trip(seed: int) -> None:
@@ -55,6 +56,7 @@ def test_a_round_trip_keeps_counts_and_flags(seed: int) -> None:
         )
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds)
 def test_every_mode_is_json_and_leaves_out_only_diffs(seed: int) -> None:

@@ -34,6 +34,7 @@ ALLOWED_TAG = re.compile(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(st.integers(0, 2**32))
 @example(1188)  # one of the few reports with a list

@@ -64,6 +64,7 @@ def parse_rows(text: str) -> list[list[str]]:
     return [row for row in rows if row]
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
@@ -73,6 +74,7 @@ def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int
     assert_well_formed(text)
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
@@ -109,6 +111,7 @@ def test_a_large_table_leaves_room_for_the_summary(count: int) -> None:
     assert_well_formed(text)
 
 
+@pytest.mark.slow
 def test_a_large_table_and_diffs_leave_room_for_denials() -> None:
     report = make_report(2000)
     denied = Verdict("gate", "z-late", VerdictStatus.DENIED, denials=(Denial("never on Fridays"),))
@@ -246,6 +249,7 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
     assert "by <code>warns</code>: &lt;look&gt; at *it*" in html
 
 
+@pytest.mark.slow
 def test_a_cut_diff_is_never_empty() -> None:
     diff = CollapsibleDiff("web", "".join(f"+  line-{number}\n" for number in range(500)))
     for limit in range(2_000):

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -20,6 +21,7 @@ from tests.support.report.random_reports import RandomValues
 limits = st.sampled_from([200, 1_000, 5_000, CHECK_LIMIT])
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(seeds, limits)
 @example(75, 200)
@@ -34,6 +36,7 @@ def test_a_check_is_short_enough_well_formed_and_escaped(seed: int, limit: int) 
             assert_well_formed(text)
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(seeds)
 def test_a_target_check_concludes_like_a_plan_with_one_target(seed: int) -> None:
@@ -49,6 +52,7 @@ def test_a_target_check_concludes_like_a_plan_with_one_target(seed: int) -> None
             )
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(seeds)
 def test_a_plan_check_says_no_changes_only_if_every_target_check_does(seed: int) -> None:

@@ -171,6 +171,7 @@ def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 
+@pytest.mark.slow
 @all_scenarios
 def test_the_summary_is_the_last_to_be_cut(name: str) -> None:
     report = SCENARIOS[name]().report()

@@ -67,6 +67,7 @@ FUNCTIONS: dict[str, tuple[Callable[[str], object], list[MakeText]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", FUNCTIONS)
 def test_processes_any_text_in_linear_time(function: str) -> None:
     process, texts = FUNCTIONS[function]

@@ -50,6 +50,7 @@ async def _has_changes(name: str, tracking: str, *, multi_source: bool) -> bool 
         return get_manifest(outcome).has_changes
 
 
+@pytest.mark.slow
 @settings(max_examples=12)
 @given(NAMES, TRACKING, st.booleans())
 async def test_no_chart_output_contains_a_temporary_name(

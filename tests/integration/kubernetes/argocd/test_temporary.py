@@ -222,6 +222,7 @@ async def wait_until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.01)
 
 
+@pytest.mark.slow
 async def test_the_temporary_application_is_deleted_after_a_timeout(harness: ArgoCdHarness) -> None:
     names = [f"web-{number}" for number in range(20)]
     templates = [await deploy(harness, chart(), name=name) for name in names]

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+import pytest
 from structlog.testing import capture_logs
 
 from foretell.model.roles import Role
@@ -182,6 +183,7 @@ async def test_only_an_instance_admin_creates_workspaces(idle_api: ApiHarness) -
     assert invalid.status_code == 422
 
 
+@pytest.mark.slow
 async def test_tokens_never_appear_in_logs_or_responses(idle_api: ApiHarness) -> None:
     secrets = [*idle_api.tokens.values(), "ft_0_wr0ng-s3cret"]
     idle_api.tokens["wrong"] = secrets[-1]

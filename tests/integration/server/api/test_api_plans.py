@@ -309,6 +309,7 @@ async def test_a_reached_limit_has_retry_after(store: PostgresStore, database: s
     assert int(response.headers["Retry-After"]) > 0
 
 
+@pytest.mark.slow
 async def test_waiting_ends_with_the_plan(idle_api: ApiHarness) -> None:
     idle_api.agent.unpaused.clear()
     async with idle_api.client() as client, run_worker(idle_api):

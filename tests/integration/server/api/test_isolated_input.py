@@ -25,6 +25,7 @@ policies: [{name: p, rules: [{planValidationOpa: {name: r, rego: package x}}]}]
 """
 
 
+@pytest.mark.slow
 async def test_a_child_process_returns_the_same_inventory_errors_and_targets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -137,6 +137,7 @@ async def test_a_body_without_a_length_is_limited_too(webhook: WebhookHarness) -
     assert sent <= MAX_BYTES + 1_000_000
 
 
+@pytest.mark.slow
 async def test_large_events_are_accepted(webhook: WebhookHarness) -> None:
     event = webhook.pull.event("opened") | {"padding": "x" * 20_000_000}
     assert (await webhook.deliver(event)).status_code == 202

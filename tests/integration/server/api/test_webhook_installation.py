@@ -28,6 +28,8 @@ from tests.support.server.github_app import (
 from tests.support.services.github import app_key, serve_github
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 
 async def put_inventory(backend: Backend) -> None:
     workspace = Workspace(WorkspaceId(new_id()), "shop", "Shop")

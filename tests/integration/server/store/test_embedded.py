@@ -19,6 +19,8 @@ from foretell.errors import Unavailable
 from foretell.server.store.embedded import EmbeddedPostgres, binaries
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 JOIN_AND_WAIT = """
 import asyncio, sys
 from pathlib import Path

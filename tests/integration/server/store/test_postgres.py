@@ -52,6 +52,7 @@ async def harness(store: PostgresStore) -> StoreHarness:
     return await StoreHarness(store).save_inventory()
 
 
+@pytest.mark.slow
 async def test_any_request_and_state_can_be_stored(harness: StoreHarness) -> None:
     _, (id, *_) = await harness.fan_out()
     requests: list[tuple[PlanRequest, dict[str, object]]] = []
@@ -248,6 +249,7 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
         await store.close()
 
 
+@pytest.mark.slow
 async def test_a_store_survives_a_server_restart() -> None:
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="foretell-test-"))

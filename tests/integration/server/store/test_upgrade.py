@@ -59,6 +59,7 @@ FROM information_schema.columns WHERE table_schema = 'public'
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("revision", "undone"),
     [*((name, 0) for name in EARLIER), *(("0001", n + 1) for n in range(len(UNDO_EDITS)))],

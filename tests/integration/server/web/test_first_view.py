@@ -14,6 +14,8 @@ from tests.support.server.hosted_repository import (
     make_config_map,
 )
 
+pytestmark = pytest.mark.slow
+
 INVENTORY = {
     "jobAgents": [{"name": "files", "type": "manifests", "config": {"path": "app"}}],
     "deployments": [{"name": "fleet"}, {"name": "edge"}],

@@ -15,6 +15,8 @@ from tests.support.server.hosted_repository import (
     make_config_map,
 )
 
+pytestmark = pytest.mark.slow
+
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 
 

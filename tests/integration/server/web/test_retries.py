@@ -28,6 +28,7 @@ async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
     return plan
 
 
+@pytest.mark.slow
 async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
@@ -115,6 +116,7 @@ async def test_a_double_click_creates_one_retry_that_the_webhook_manages(fleet: 
     assert first.id == second.id == managed.id
 
 
+@pytest.mark.slow
 async def test_a_plan_without_a_pull_request_can_be_retried_repeatedly(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     for minutes in range(3):

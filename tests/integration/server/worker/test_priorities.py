@@ -53,6 +53,7 @@ async def test_later_jobs_overtake_those_with_slack(database: str, group_size: i
     assert order.index("small") < 90
 
 
+@pytest.mark.slow
 async def test_a_plan_has_no_slack_left_halfway_to_its_deadline(database: str, tmp_path) -> None:
     async with run_server(database, tmp_path) as server:
         await server.apply("shop", json.dumps(make_inventory(delay=0.5, targets=600)))

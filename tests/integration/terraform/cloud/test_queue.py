@@ -58,6 +58,7 @@ async def fill_queue(harness: TerraformCloudHarness) -> None:
         harness.clock.advance(CAPACITY_TTL)
 
 
+@pytest.mark.slow
 async def test_a_plan_of_many_targets_does_not_fill_the_queue(
     harness: TerraformCloudHarness,
 ) -> None:

@@ -41,6 +41,8 @@ from tests.support.git import run_git
 from tests.support.terraform.faults import KEY, SECRET, write_fake
 from tests.support.waiting import TIMEOUT, skip_time
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _let_the_fake_record(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -182,6 +182,7 @@ def test_a_chart_from_another_repository_is_grouped_by_its_values_file() -> None
 PATHS = st.lists(st.text(min_size=1, max_size=100), unique=True, max_size=20)
 
 
+@pytest.mark.slow
 @given(PATHS)
 def test_slugs_are_valid_and_unique(paths: list[str]) -> None:
     unique_slugs = make_slugs(paths)

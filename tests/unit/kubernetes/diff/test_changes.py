@@ -114,6 +114,7 @@ def test_custom_resource_that_comes_with_its_crd_is_not_validated() -> None:
     assert get_tags([crd]) == ()
 
 
+@pytest.mark.slow
 def test_warns_if_a_smaller_diff_may_exist() -> None:
     before, after = (
         config_map("c", text="".join(Random(seed).choices(["a\n", "b\n", "c\n"], k=40_000)))

@@ -313,6 +313,7 @@ def pod(name: str, image: str = "web:1", **metadata: Any) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
 def test_random_names_are_never_a_change(make_name: NameGenerator) -> None:
     for seed in range(60):
@@ -326,6 +327,7 @@ def test_random_names_are_never_a_change(make_name: NameGenerator) -> None:
         assert (seed, result.has_changes, result.diff) == (seed, False, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
 def test_change_of_an_object_with_a_random_name_is_shown(make_name: NameGenerator) -> None:
     for seed in range(30):

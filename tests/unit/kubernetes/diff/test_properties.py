@@ -3,6 +3,7 @@
 import base64
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,8 @@ from foretell.model.summary import count_changes
 from foretell.text.yaml import dump
 from tests.support.apply_diff import apply_diff
 from tests.support.kubernetes.manifests import fuzz_settings, stream
+
+pytestmark = pytest.mark.slow
 
 CANARY = "s3cr3tCanary"
 ENCODED = base64.b64encode(CANARY.encode()).decode()

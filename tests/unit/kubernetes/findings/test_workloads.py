@@ -279,6 +279,7 @@ def list_paths(value: Any, path: FieldPath = ()) -> list[FieldPath]:
     return [path, *(item for key, child in children for item in list_paths(child, (*path, key)))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong", ["text", [{"a": []}]], ids=repr)
 def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
     egress = [{"to": [{"podSelector": PODS}], "ports": [{"port": 53}]}]

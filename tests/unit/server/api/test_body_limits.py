@@ -23,6 +23,7 @@ def test_many_values_and_long_keys_are_refused(body: dict[str, Any], message: st
         parse_json_object(json.dumps(body).encode())
 
 
+@pytest.mark.slow
 def test_a_duplicate_is_found_among_many_keys() -> None:
     """Comparing each key with all others would take an hour."""
     keys = "".join(f'"{number}":0,' for number in range(400_000))

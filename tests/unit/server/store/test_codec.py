@@ -93,6 +93,7 @@ def make_strategy(type_: Any) -> st.SearchStrategy[Any]:
     return st.one_of(make_strategy(first_type), *map(make_strategy, other_types))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("type_", STORED_TYPES, ids=lambda type_: type_.__name__)
 def test_every_value_is_read_back_equal(type_: Any) -> None:
     @given(make_strategy(type_))

@@ -680,6 +680,7 @@ VALUES = st.recursive(
 OBJECTS = st.dictionaries(st.sampled_from("abcd"), VALUES, max_size=4)
 
 
+@pytest.mark.slow
 @given(OBJECTS, OBJECTS, OBJECTS)
 def test_any_values_and_unknowns_give_a_page_and_a_diff_that_applies(
     before, after, unknown
