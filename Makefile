@@ -92,6 +92,12 @@ reference: setup ## generate the reference pages and the OpenAPI description fro
 real-programs: setup ## download or build the programs for test-real
 	$(BIN)/python tests/support/tools/build.py
 
+PACKAGES := $(sort $(patsubst src/foretell/%/__init__.py,%,$(wildcard src/foretell/*/__init__.py)))
+test-package: setup ## run all tests of one package, and install their tools: PACKAGE=terraform
+	$(if $(filter $(PACKAGE),$(PACKAGES)),,$(error set PACKAGE to one of: $(PACKAGES)))
+	$(PYTEST) --install-tools tests/unit/test_doctests.py \
+		$(wildcard $(addsuffix /$(PACKAGE),$(SUITES) tests/real))
+
 test-real: real-programs ## test against real programs, such as Helm and Argo CD
 	$(PYTEST) tests/real
 

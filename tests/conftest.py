@@ -82,6 +82,14 @@ WHERE datname = current_database() AND pid <> pg_backend_pid()
 """
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--install-tools",
+        action="store_true",
+        help="install a missing tool when a test needs it, instead of skipping the test",
+    )
+
+
 def pytest_collection_finish() -> None:
     gc.freeze()  # modules and tests are never garbage
 

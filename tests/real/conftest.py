@@ -1,9 +1,11 @@
 """Fixtures that find or start the real programs."""
 
+import faulthandler
 import os
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
@@ -26,7 +28,7 @@ from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
 from tests.support.processes import Processes
 from tests.support.server.postgres import PostgresServer
-from tests.support.tools.build import MissingProgram, find, get_cache_folder, read_version
+from tests.support.tools.build import MissingProgram, find, get_cache_folder, install, read_version
 from tests.support.tools.debian_root import build_debian_root
 from tests.support.tools.image import Image, build_image
 
@@ -44,6 +46,7 @@ _SLOW_FIXTURE_BY_FILE = {
 _shared: dict[str, Any] = {}
 _shared_servers = ExitStack()
 T = TypeVar("T")
+FindTool = Callable[[str], Path]
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -116,30 +119,45 @@ def _skip_or_fail(error: MissingProgram) -> NoReturn:
     pytest.skip(str(error))
 
 
-def _find(name: str, item: pytest.Item | None) -> Path:
-    try:
-        path = find(name)
-    except MissingProgram as error:
-        _skip_or_fail(error)
-    if item is not None:
-        item.user_properties.append((_PROGRAM_PROPERTY, f"{name}: {read_version(name)}, {path}"))
-    return path
-
-
-@pytest.fixture
-def real_program(request: pytest.FixtureRequest) -> Callable[[str], Path]:
-    """Return a function that finds a program of `programs/build.py` by its name.
-
-    If it's missing, the test is skipped, or fails in CI. `make real-programs` builds the programs
-    whose names are literals in a file of this folder.
-    """
-    return lambda name: _find(name, request.node)
+def _install(name: str) -> Path:
+    # Compiling Argo CD can take longer than the limit for a hanging test.
+    faulthandler.cancel_dump_traceback_later()
+    # Downloads run their own event loop, and an async test's thread already has one.
+    with ThreadPoolExecutor() as executor:
+        return executor.submit(install, name).result()
 
 
 @pytest.fixture(scope="session")
-def find_real_program() -> Callable[[str], Path]:
-    """Return `real_program` for fixtures that outlive a test."""
-    return lambda name: _find(name, None)
+def find_real_program(pytestconfig: pytest.Config) -> FindTool:
+    """Return a function that finds a tool of `tests/support/tools/build.py` by its name.
+
+    With `--install-tools`, it installs a missing tool. If the tool is still missing, the test is
+    skipped, or fails in CI.
+    """
+    may_install = pytestconfig.getoption("install_tools")
+
+    def find_tool(name: str) -> Path:
+        with suppress(MissingProgram):
+            return find(name)
+        try:
+            return _install(name) if may_install else find(name)
+        except MissingProgram as error:
+            _skip_or_fail(error)
+
+    return find_tool
+
+
+@pytest.fixture
+def real_program(request: pytest.FixtureRequest, find_real_program: FindTool) -> FindTool:
+    """Like `find_real_program`, but also record the tool's version for the summary."""
+
+    def find_and_record(name: str) -> Path:
+        path = find_real_program(name)
+        description = f"{name}: {read_version(name)}, {path}"
+        request.node.user_properties.append((_PROGRAM_PROPERTY, description))
+        return path
+
+    return find_and_record
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -163,11 +181,12 @@ def _inspect_programs_once() -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def debian_root() -> Path:
+def debian_root(find_real_program: FindTool) -> Path:
     """Return the root folder of a Debian with git and curl, and without Python.
 
     All runs share the folder. To change it, use a copy or an overlay.
     """
+    find_real_program("debootstrap")
     try:
         return build_debian_root()
     except MissingProgram as error:
@@ -175,9 +194,9 @@ def debian_root() -> Path:
 
 
 @pytest.fixture(scope="session")
-def image(debian_root: Path) -> Iterator[Image]:
+def image(find_real_program: FindTool, debian_root: Path) -> Iterator[Image]:
     """Build Foretell's container image for this session."""
-    with build_image(lambda name: _find(name, None), debian_root) as built:
+    with build_image(find_real_program, debian_root) as built:
         yield built
 
 
@@ -190,9 +209,9 @@ def data_folder() -> Iterator[str]:
 
 
 @pytest.fixture(scope="session")
-def server_postgres() -> Iterator[str]:
+def server_postgres(find_real_program: FindTool) -> Iterator[str]:
     """Start a PostgreSQL server for this session, and return its DSN."""
-    bin_folder = _find("postgres", None).parent
+    bin_folder = find_real_program("postgres").parent
     with tempfile.TemporaryDirectory(prefix="foretell-postgres-") as folder:
         server = PostgresServer(bin_folder, Path(folder))
         try:
@@ -216,39 +235,39 @@ ACCOUNTS = {
 
 
 @pytest.fixture(scope="module")
-def argo_cd() -> ArgoCd:
+def argo_cd(find_real_program: FindTool) -> ArgoCd:
     """Return a real Argo CD, with a token for each of `ACCOUNTS`."""
-    return _share("argo_cd", _start_argo_cd)
+    return _share("argo_cd", lambda: _start_argo_cd(find_real_program))
 
 
 @contextmanager
-def _start_argo_cd() -> Iterator[ArgoCd]:
+def _start_argo_cd(find_real_program: FindTool) -> Iterator[ArgoCd]:
     with (
         tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as folder,
-        start_argo_cd(lambda name: _find(name, None), Path(folder), ACCOUNTS) as started,
+        start_argo_cd(find_real_program, Path(folder), ACCOUNTS) as started,
     ):
         yield started
 
 
 @pytest.fixture(scope="session")
-def gitea() -> Iterator[Gitea]:
+def gitea(find_real_program: FindTool) -> Iterator[Gitea]:
     """Start a real Gitea for this session. Each test creates its own repository."""
-    with start_gitea(_find("gitea", None), _find("act", None)) as started:
+    with start_gitea(find_real_program("gitea"), find_real_program("act")) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def kubernetes() -> Kubernetes:
+def kubernetes(find_real_program: FindTool) -> Kubernetes:
     """Return a real API server without Argo CD."""
-    return _share("kubernetes", _start_kubernetes)
+    return _share("kubernetes", lambda: _start_kubernetes(find_real_program))
 
 
 @contextmanager
-def _start_kubernetes() -> Iterator[Kubernetes]:
+def _start_kubernetes(find_real_program: FindTool) -> Iterator[Kubernetes]:
     with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
         processes = Processes(Path(folder))
         try:
-            started = start_kubernetes(lambda name: _find(name, None), processes, Path(folder))
+            started = start_kubernetes(find_real_program, processes, Path(folder))
             with closing(started.http):
                 yield started
         finally:
@@ -256,22 +275,24 @@ def _start_kubernetes() -> Iterator[Kubernetes]:
 
 
 @pytest.fixture(scope="session")
-def api_server_programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def api_server_programs(
+    find_real_program: FindTool, tmp_path_factory: pytest.TempPathFactory
+) -> Path:
     """Return a folder for KUBEBUILDER_ASSETS."""
     folder = tmp_path_factory.mktemp("assets")
     for name in ("etcd", "kube-apiserver"):
-        (folder / name).symlink_to(_find(name, None))
+        (folder / name).symlink_to(find_real_program(name))
     return folder
 
 
 @pytest.fixture(scope="module")
-def cluster(find_real_program: Callable[[str], Path]) -> Cluster:
+def cluster(find_real_program: FindTool) -> Cluster:
     """Start an API server and the Job controller. The operator is installed, but doesn't run."""
     return _share("cluster", lambda: start_cluster(find_real_program))
 
 
 @pytest.fixture(scope="module")
-def cluster_with_operator(find_real_program: Callable[[str], Path]) -> Cluster:
+def cluster_with_operator(find_real_program: FindTool) -> Cluster:
     """Start an API server and `foretell operator`."""
     return _share("operator", lambda: start_cluster(find_real_program, has_operator=True))
 
@@ -285,7 +306,7 @@ async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
 
 
 @pytest.fixture
-async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[Planner]:
+async def planner(real_program: FindTool, tmp_path: Path) -> AsyncIterator[Planner]:
     """Give the agents `kustomize` and `manifests` their real programs."""
     settings = make_settings(
         helm=real_program("helm4"),
@@ -298,7 +319,7 @@ async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncI
 
 
 @pytest.fixture
-def shop(real_program: Callable[[str], Path], tmp_path: Path, monkeypatch, capsys) -> Shop:
+def shop(real_program: FindTool, tmp_path: Path, monkeypatch, capsys) -> Shop:
     """Return a repository whose pull requests are planned with the real tools."""
     programs = {"HELM": "helm4", "KUSTOMIZE": "kustomize", "HELMFILE": "helmfile", "OPA": "opa"}
     for name, program in programs.items():

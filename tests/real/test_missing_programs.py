@@ -1,10 +1,13 @@
 """A missing program is downloaded or reported."""
 
+import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.tools import build
 
 
@@ -49,3 +52,18 @@ def test_only_programs_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) 
     (tmp_path / "test_a.py").write_text('real_program("git")')
     monkeypatch.setattr(build, "TESTS_FOLDER", tmp_path)
     assert build.list_required() == ["git"]
+
+
+@pytest.mark.parametrize(("options", "outcome"), [([], "skipped"), (["--install-tools"], "passed")])
+def test_a_missing_tool_is_installed_on_request(
+    tmp_path: Path, options: list[str], outcome: str
+) -> None:
+    test = "tests/real/test_programs.py::test_kubectl_prints_its_version_as_json"
+    output = subprocess.check_output(
+        [sys.executable, "-m", "pytest", "-q", f"--basetemp={tmp_path / 'inner'}", *options, test],
+        cwd=ROOT,
+        env=os.environ | {"XDG_CACHE_HOME": str(tmp_path), "CI": ""},
+        text=True,
+    )
+
+    assert output.splitlines()[-1].startswith(f"1 {outcome}")

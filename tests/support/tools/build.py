@@ -6,6 +6,7 @@ available is skipped with a reason, or is an error in CI.
 """
 
 import asyncio
+import fcntl
 import json
 import os
 import re
@@ -15,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -89,7 +91,7 @@ class FromSystem:
     """Installed by the system's package manager. `locate` returns None if it's missing."""
 
     locate: Callable[[], Path | None]
-    install: str
+    debian_packages: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,34 +134,33 @@ def _from_channel(name: str, *version_arguments: str) -> Program:
 
 # A test checks that the versions of the Go programs match their go.mod.
 PROGRAMS: Mapping[str, Program] = {
-    "git": Program("system", FromSystem(_search_path("git"), "the package git"), ("--version",)),
-    "buildah": Program(
-        "system", FromSystem(_search_path("buildah"), "the package buildah"), ("--version",)
-    ),
+    "git": Program("system", FromSystem(_search_path("git"), ("git",)), ("--version",)),
+    "buildah": Program("system", FromSystem(_search_path("buildah"), ("buildah",)), ("--version",)),
+    "debootstrap": Program("system", FromSystem(_search_path("debootstrap"), ("debootstrap",))),
     "chromium": Program(
         "system",
         # Playwright's own choice. It starts much faster than the browser with windows.
-        FromSystem(_search_path("chromium-headless-shell"), "the package chromium-headless-shell"),
+        FromSystem(
+            _search_path("chromium-headless-shell"), ("chromium-headless-shell", "fonts-liberation")
+        ),
         ("--version",),
     ),
     "redis-server": Program(
         "system",
-        FromSystem(_search_path("redis-server"), "the package redis-server"),
+        FromSystem(_search_path("redis-server"), ("redis-server",)),
         ("--version",),
     ),
-    "postgres": Program(
-        "system", FromSystem(_find_postgres, "the package postgresql, 15 or later"), ("--version",)
-    ),
+    "postgres": Program("system", FromSystem(_find_postgres, ("postgresql",)), ("--version",)),
     "terraform": Program(
         "system",
-        FromSystem(_search_path("terraform"), "HashiCorp's package terraform"),
+        FromSystem(_search_path("terraform")),  # Debian has no package
         ("version",),
     ),
     "act": _from_channel("act", "--version"),
     "zizmor": _from_channel("zizmor", "--version"),
     "actionlint": _from_channel("actionlint", "-version"),
     "promtool": Program(
-        "system", FromSystem(_search_path("promtool"), "the package prometheus"), ("--version",)
+        "system", FromSystem(_search_path("promtool"), ("prometheus",)), ("--version",)
     ),
     "helm3": _from_channel("helm3", "version", "--short"),
     "helm4": _from_channel("helm", "version", "--short"),
@@ -230,10 +231,11 @@ def find(name: str) -> Path:
     """Return the path of the program. Raises MissingProgram if it isn't built or installed."""
     program = PROGRAMS[name]
     match program.recipe:
-        case FromSystem(locate, install):
+        case FromSystem(locate, packages):
             located = locate()
             if located is None:
-                raise MissingProgram(f"{name} is not installed: install {install}")
+                remedy = f"apt-get install {' '.join(packages)}" if packages else "add it to PATH"
+                raise MissingProgram(f"{name} is not installed: {remedy}")
             return located
         case FromGo() | FromGoModule() | FromChannel():
             path = _get_cache_path(name, program)
@@ -279,6 +281,35 @@ def find_or_build(name: str) -> Path:
         _run_recipe(work_folder / destination.name, program.recipe)
         _move_into_place(work_folder, destination.parent)
     return destination
+
+
+def install(name: str) -> Path:
+    """Return the tool's path, after downloading, building or installing it if necessary.
+
+    Raises:
+        MissingProgram: The download failed, or the tool is a system package and this process
+            can't run apt-get.
+    """
+    with suppress(MissingProgram):
+        return find(name)
+
+    get_cache_folder().mkdir(parents=True, exist_ok=True)
+    # Several pytest workers can need the same tool, and apt-get can't run concurrently.
+    with (get_cache_folder() / "install.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        recipe = PROGRAMS[name].recipe
+        if isinstance(recipe, FromSystem) and recipe.debian_packages:
+            _install_debian_packages(recipe.debian_packages)
+        return find_or_build(name)
+
+
+def _install_debian_packages(packages: Sequence[str]) -> None:
+    if os.geteuid() != 0 or shutil.which("apt-get") is None:
+        return
+
+    env = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
+    for arguments in (["update"], ["install", "--yes", "--no-install-recommends", *packages]):
+        subprocess.run(["apt-get", "-qq", *arguments], env=env, check=True)
 
 
 def _get_cache_path(name: str, program: Program) -> Path:
