@@ -9,13 +9,14 @@ export UV_SYSTEM_CERTS ?= 1
 # Without bytecode, each process that a test starts would compile the changed modules again.
 unexport PYTHONDONTWRITEBYTECODE
 WORKERS ?= auto
-PYTEST = $(BIN)/pytest -q --numprocesses=$(WORKERS) --dist=worksteal
+PYTEST_OPTIONS = -q --numprocesses=$(WORKERS) --dist=worksteal
+PYTEST = $(BIN)/pytest $(PYTEST_OPTIONS)
 SUITES := tests/integration tests/contract tests/unit
 DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo demo-server demo-operator test test-slow test-all test-python check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo demo-server demo-operator test test-slow test-all test-package snapshots coverage test-python check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-16s %s\n", $$1, $$2}'
@@ -50,6 +51,14 @@ test-slow: setup ## run the tests that `make test` leaves out, except those with
 	$(PYTEST) -m slow tests/e2e $(SUITES)
 
 test-all: test test-slow test-real ## run the fast, slow and real-tool tests
+
+coverage: TESTS = tests/e2e $(SUITES) tests/real
+coverage: setup ## report the branch coverage of all tests, or of some: TESTS=tests/unit
+	rm -rf build/coverage
+	$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) --install-tools $(TESTS)
+	$(BIN)/coverage combine -q
+	$(BIN)/coverage json -q -o - | $(BIN)/python tools/coverage_by_package.py
+	$(BIN)/coverage html --directory=build/coverage/html
 
 # Regular expressions, pickles and asyncio differ between versions of Python.
 test-python: setup ## run a short selection of tests with another Python: PYTHON=/usr/bin/python3

@@ -127,8 +127,10 @@ def tmp_path(tmp_path: Path) -> Path:
 def _share_sandbox() -> Iterator[None]:
     """Give all servers and pipelines in this process the same sandbox."""
     with open_shared_sandbox() as sandbox, pytest.MonkeyPatch.context() as monkeypatch:
+        # A sandbox process inherits no environment variables, so coverage.py can't measure it.
+        isolation = CopyingIsolation() if "COVERAGE_RUN" in os.environ else sandbox
         for module in ("foretell.server.setup", "foretell.cli.plan.comment"):
-            monkeypatch.setattr(f"{module}.FunctionSandbox", lambda **_: nullcontext(sandbox))
+            monkeypatch.setattr(f"{module}.FunctionSandbox", lambda **_: nullcontext(isolation))
         yield
 
 
