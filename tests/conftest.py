@@ -25,8 +25,6 @@ from foretell.system.settings import read_settings
 from tests.support.shared_sandbox import open_shared_sandbox
 from tests.support.tools.downloads import find_program
 
-pytest.register_assert_rewrite("tests.support.everyday.server")
-
 # No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
 # so that it doesn't fail by chance. `make fuzz` looks for new ones.
 settings.register_profile(
