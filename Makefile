@@ -52,6 +52,10 @@ test-slow: setup ## run the tests that `make test` leaves out, except those with
 
 test-all: test test-slow test-real ## run the fast, slow and real-tool tests
 
+snapshots: setup ## update the snapshots in tests/golden after rewording a message
+	FORETELL_WRITE_GOLDEN=1 $(PYTEST) -m "not slow" \
+		$$(grep -rl --include='test_*.py' assert_golden $(SUITES))
+
 coverage: TESTS = tests/e2e $(SUITES) tests/real
 coverage: setup ## report the branch coverage of all tests, or of some: TESTS=tests/unit
 	rm -rf build/coverage

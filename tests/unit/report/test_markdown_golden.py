@@ -1,13 +1,12 @@
 """Complete comments and checks, compared with the files in tests/golden.
 
-`FORETELL_WRITE_GOLDEN=1 pytest tests/unit/report/test_markdown_golden.py` writes them.
+`make snapshots` writes them.
 """
 
 import re
 from collections import Counter
 from dataclasses import replace
 from html import unescape
-from pathlib import Path
 
 import pytest
 from markdown_it import MarkdownIt
@@ -27,7 +26,7 @@ from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.table import format_target_table
 from foretell.report.rows import TARGET_COLUMNS
-from tests.support.golden import assert_golden
+from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.golden_plans import (
     SCENARIOS,
     make_change,
@@ -36,7 +35,6 @@ from tests.support.report.golden_plans import (
     make_target,
 )
 
-GOLDEN = Path(__file__).parents[2] / "golden"
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
 HTML_TOKEN = re.compile(
     r"<(?P<closes>/?)(?P<tag>[a-z0-9]+)(?: class=\"[a-z-]+\")?>|(?P<text>[^<]+)"
