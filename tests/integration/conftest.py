@@ -1,9 +1,11 @@
 """Fixtures for all integration tests."""
 
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
+from tests.support.git import GitRepository
 from tests.support.waiting import TIMEOUT
 
 
@@ -17,3 +19,15 @@ def _extend_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         monkeypatch.setattr(f"foretell.server.api.{name}", TIMEOUT)
     monkeypatch.setattr("foretell.system.sandbox._START_TIMEOUT", timedelta(seconds=TIMEOUT))
+
+
+@pytest.fixture
+def work_tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> GitRepository:
+    """Enter an empty work tree, and give the commands that run there their own data and cache."""
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+
+    directory = tmp_path / "shop"
+    directory.mkdir()
+    monkeypatch.chdir(directory)
+    return GitRepository(directory)

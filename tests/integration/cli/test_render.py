@@ -1,16 +1,14 @@
 """`foretell render`."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import structlog
 import yaml
 
 from foretell.cli.app import run
 from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.canary import assert_absent
-from tests.support.forges.ci_jobs import Branches
+from tests.support.git import GitRepository
 from tests.support.kubernetes.gitops import CANARY, manifest
 
 FILES = {
@@ -23,12 +21,8 @@ FILES = {
 
 
 @pytest.fixture(autouse=True)
-def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.chdir(Branches(tmp_path / "fleet", FILES, {}, {"a": ""}).folder)
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    yield
-    structlog.reset_defaults()
+def repository(work_tree: GitRepository) -> None:
+    work_tree.commit(FILES)
 
 
 def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,15 +1,12 @@
 """`foretell plan --local` accounts for each changed file."""
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import structlog
 
 from foretell.cli.app import run
-from tests.support.forges.ci_jobs import Branches
-from tests.support.git import run_git
+from tests.support.git import GitRepository, run_git
 
 SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: %s}\n"
 FILES = {
@@ -28,12 +25,8 @@ deployments:
 
 
 @pytest.fixture(autouse=True)
-def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.chdir(Branches(tmp_path / "shop", FILES, {"a": ""}, {"b": ""}).folder)
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    yield
-    structlog.reset_defaults()
+def repository(work_tree: GitRepository) -> None:
+    work_tree.commit(FILES)
 
 
 def plan(*arguments: str) -> int:

@@ -1,12 +1,10 @@
 """Findings across the applications of a cluster, from the command line."""
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-import structlog
 import yaml
 
 from foretell.cli.app import run
@@ -17,8 +15,7 @@ from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import make_commit_check
 from foretell.system.tree import WORKTREE
 from tests.support.argocd.small_fleet import INVENTORY, application
-from tests.support.forges.ci_jobs import Branches
-from tests.support.git import run_git
+from tests.support.git import GitRepository, run_git
 from tests.support.kubernetes.gitops import URL, manifest
 
 SERVICE = manifest("Service", "cart", spec={"clusterIP": "10.0.0.1"})
@@ -42,12 +39,8 @@ FILES = {
 
 
 @pytest.fixture(autouse=True)
-def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.chdir(Branches(tmp_path / "fleet", FILES, {"a": ""}, {"b": ""}).folder)
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    yield
-    structlog.reset_defaults()
+def repository(work_tree: GitRepository) -> None:
+    work_tree.commit(FILES)
 
 
 def plan(capsys: pytest.CaptureFixture[str]) -> tuple[int, list[str]]:

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import structlog
 
 from foretell.cli.app import run
 from foretell.kubernetes import renderers
@@ -18,7 +17,7 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.system.reads import Reads
-from tests.support.forges.ci_jobs import Branches
+from tests.support.git import GitRepository
 
 
 @dataclass(frozen=True)
@@ -52,16 +51,13 @@ class FlagsRenderer(FileRenderer[FlagsFile]):
 
 
 @pytest.fixture(autouse=True)
-def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def repository(work_tree: GitRepository) -> Iterator[None]:
     files = {"web.flags": "beta=off", "api.flags": "beta=off", "old.flags": "beta=off"}
     files["inventory.yaml"] = "discovery: {exclude: [old.flags]}"
-    monkeypatch.chdir(Branches(tmp_path / "shop", files, {"a": ""}, {"b": ""}).folder)
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    work_tree.commit(files)
     renderers.RENDERERS.append(FlagsRenderer())
     yield
     renderers.RENDERERS.pop()
-    structlog.reset_defaults()
 
 
 def plan(capsys: pytest.CaptureFixture[str]) -> Any:
