@@ -12,6 +12,11 @@ concurrency:
 
 jobs:
   test:
+    name: ${{ matrix.job }}
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [checks, fast, slow, real]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # As root on Debian, .ci/run installs what it needs. Tests create namespaces and mounts.
@@ -28,10 +33,12 @@ jobs:
           apt-get update -qq
           apt-get install --yes -qq --no-install-recommends iproute2 unzip zstd
       - uses: hashicorp/setup-terraform@dfe3c3f87815947d99a8997f908cb6525fc44e9e # v4.0.1
+        if: matrix.job == 'real'
         with:
           terraform_version: 1.11.4
           terraform_wrapper: false
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        if: matrix.job == 'real'
         with:
           # The programs that take minutes to compile.
           path: |
@@ -39,7 +46,9 @@ jobs:
             ~/.cache/foretell/real/clusterctl-*
             ~/.cache/foretell/real/kustomize-controller-*
           key: programs-${{ hashFiles('tests/support/tools/build.py', 'tests/support/tools/*/go.sum') }}
-      - run: .ci/run
+      - run: .ci/run "$JOB"
+        env:
+          JOB: ${{ matrix.job }}
 
   demo:
     strategy:
