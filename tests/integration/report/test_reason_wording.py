@@ -1,0 +1,464 @@
+"""Snapshots of the messages of each `Reason`. Slow tests assert the reason, not its wording.
+
+A snapshot has only the messages of its scenario's reason, so a rewording changes few files. No
+scenario may use the network or quote a tool's error, which depends on the tool's version.
+"""
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.discovery.revisions import RepositoryOrigin, RepositoryRevision, read_inventories
+from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.engine.assumptions import apply_assumption
+from foretell.engine.baseline import add_baseline
+from foretell.kubernetes.diff import CompareOptions, compare
+from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
+from foretell.kubernetes.gitops.walk import MAX_REMOTE_NEIGHBORS
+from foretell.model.context import DispatchContext, TargetBranch
+from foretell.model.doubt import Doubt, describe_doubts, is_unknown
+from foretell.model.plan import CommitRef
+from foretell.model.result import Done
+from foretell.model.revision import ComparedRevisions
+from foretell.reasons import Reason
+from foretell.report.doubts import explain_doubt
+from foretell.system.programs import HELM, KUSTOMIZE
+from foretell.system.settings import Settings, make_settings
+from foretell.terraform.local.schedule import StackSchedule
+from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.result import make_plan_result
+from foretell.testing.agents import agent_tools, plan_until_done
+from tests.support.git import Files
+from tests.support.golden import GOLDEN, assert_golden
+from tests.support.kubernetes.deployers import (
+    IN_DEFAULT,
+    OWN_SOURCE,
+    ROOT,
+    application,
+    application_set,
+)
+from tests.support.kubernetes.gitops import (
+    CHART,
+    DEPLOYMENT,
+    OVERLAY,
+    SCALED,
+    URL,
+    Planner,
+    manifest,
+)
+from tests.support.terraform.plan_samples import change, plan
+from tests.support.tools.downloads import find_program
+
+SNAPSHOTS = GOLDEN / "wording" / "reasons"
+WEB = {"base/web.yaml": DEPLOYMENT}
+
+
+def make_commit_context(
+    planner: Planner, files: Files, edits: Files, **config: Any
+) -> DispatchContext:
+    context = planner.make_context(files, edits, **config)
+    base, head = (side and side.source for side in (context.current, context.proposed))
+    assert base
+    assert head
+    return replace(context, revisions=(base, head))
+
+
+@dataclass(frozen=True)
+class Commit:
+    """A commit to a GitOps repository, whose base has `WEB` and `files`."""
+
+    files: Files
+    edits: Files
+    config: dict[str, Any] = field(default_factory=dict)
+    has_mandatory_rules: bool = False
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        files = {ROOT: "", **WEB, **self.files}
+        config: dict[str, Any] = {"path": "cluster", "repoAliases": [URL], **self.config}
+        context = make_commit_context(planner, files, self.edits, **config)
+        context = replace(context, has_mandatory_rules=self.has_mandatory_rules)
+
+        done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+        return done.doubts
+
+
+@dataclass(frozen=True)
+class Discovered:
+    """A commit to a repository with one target, which is planned on discovery's assumption."""
+
+    agent: Callable[[AgentTools], Agent]
+    config: dict[str, Any]
+    files: Files
+    edits: Files
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        context = make_commit_context(planner, self.files, self.edits, **self.config)
+        assert context.revisions
+        base, head = (
+            RepositoryRevision("main", Path(side.repository)) for side in context.revisions
+        )
+        [assumption] = read_inventories(base, head, RepositoryOrigin(URL)).assumptions.values()
+        context = replace(context, assumption=assumption)
+
+        done, _ = await plan_until_done(self.agent(planner.tools), context)
+        response = apply_assumption(context, done)
+        assert isinstance(response, Done)
+        return response.doubts
+
+
+@dataclass(frozen=True)
+class PullRequest:
+    """A server's plan of a pull request, given the commits that it compares."""
+
+    branch: TargetBranch
+    deployed_commit: str
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        agent = ManifestsAgent(planner.tools)
+        context = planner.make_context(WEB, SCALED, path="base")
+        done, _ = await plan_until_done(agent, context)
+
+        head = CommitRef("acme", "fleet", "f" * 40)
+        context = replace(context, head=head, target_branch=self.branch)
+        compared = ComparedRevisions(current_commit=self.deployed_commit, proposed_commit=head.sha)
+        return add_baseline(replace(done, compared=compared), context, agent).doubts
+
+
+@dataclass(frozen=True)
+class RandomField:
+    """The values of a field in two renders of each revision."""
+
+    old: tuple[str, str]
+    new: tuple[str, str]
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        old = [manifest("ConfigMap", "web", data={"id": value}) for value in self.old]
+        new = [manifest("ConfigMap", "web", data={"id": value}) for value in self.new]
+
+        options = CompareOptions(current_second_render=old[1], proposed_second_render=new[1])
+        return compare(old[0], new[0], options).doubts
+
+
+@dataclass(frozen=True)
+class TerraformPlan:
+    """The output of `terraform show -json`."""
+
+    parsed: ParsedPlan
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        return make_plan_result(self.parsed).doubts
+
+
+@dataclass(frozen=True)
+class BlockedStack:
+    """A commit for which the Terraform stack `app` can't be planned."""
+
+    files: Files
+    edits: Files
+
+    async def run(self, planner: Planner) -> Sequence[Doubt]:
+        repository = {"url": ".", "path": "app"}
+        context = make_commit_context(planner, self.files, self.edits, repository=repository)
+
+        settings = make_settings(cache_dir=planner.folder / "cache")
+        async with agent_tools(settings, trusted=True) as tools:
+            stacks = await read_stacks([context], tools)
+            schedule = StackSchedule(
+                stacks, tools, lambda *_: pytest.fail("Terraform must not run"), plans_all=False
+            )
+            outcome = await schedule.take_outcome("app")
+
+        return outcome.doubts
+
+
+Scenario = Commit | Discovered | PullRequest | RandomField | TerraformPlan | BlockedStack
+
+
+def adding(deployers: str, files: Files | None = None, **config: Any) -> Commit:
+    """Return a commit that adds Flux or Argo CD objects."""
+    return Commit(files or {}, {ROOT: deployers}, config)
+
+
+def flux(**spec: Any) -> str:
+    return manifest("Kustomization", "web", **{**IN_DEFAULT, "path": "base", **spec})
+
+
+def release(**spec: Any) -> str:
+    source = {"chart": "charts/web", "sourceRef": OWN_SOURCE, "reconcileStrategy": "Revision"}
+    return manifest("HelmRelease", "web", chart={"spec": source}, **spec)
+
+
+def chart(expression: str) -> dict[str, str]:
+    """Return a chart whose ConfigMap has the value of a template expression."""
+    template = manifest("ConfigMap", "web") + f"data:\n  a: '{expression}'"
+    return CHART | {"charts/web/templates/values.yaml": template}
+
+
+def encrypted_secret(ciphertext: str) -> str:
+    data = {"TAG": f"ENC[AES256_GCM,data:{ciphertext},type:str]"}
+    return manifest("Secret", "vars", data=data, sops={"mac": "1"})
+
+
+ARGO = {ROOT: application()}
+RELEASE = {ROOT: release()}
+NEW_VALUES = {"charts/web/values.yaml": "{a: edited, b: chart, c: chart, d: chart}"}
+LOOKUP = chart('{{ lookup "v1" "Secret" "shop" "db" }}')
+CAPABILITIES = chart('{{ if .Capabilities.APIVersions.Has "zoo.io/v1" }}{{ .Values.a }}{{ end }}')
+VARIABLES = {
+    ROOT: flux(postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]}),
+    "cluster/vars.yaml": encrypted_secret("old"),
+}
+USES_VARIABLE = {"base/web.yaml": DEPLOYMENT.replace("web:1", "web:${TAG}")}
+MISSING_FILE = {"base/kustomization.yaml": "resources: [web.yaml, typo.yaml]"}
+KYVERNO_POLICY = "{apiVersion: kyverno.io/v1, kind: ClusterPolicy, metadata: {name: labels}}"
+OTHER_URL = "https://git.example.test/acme/platform.git"
+CHARTS_URL = "https://charts.example.test"
+PRIVATE_URL = "https://127.0.0.1"  # Foretell refuses this host before it connects
+NEIGHBORS = "".join(
+    application(f"chart-{number}", repoURL=CHARTS_URL, chart="db", path="")
+    for number in range(MAX_REMOTE_NEIGHBORS + 1)
+)
+OUTDATED_CHART = CHART | {
+    "charts/web/Chart.yaml": """\
+apiVersion: v2
+name: web
+version: 1.0.0
+dependencies:
+  - {name: queue, version: 2.0.0, repository: "https://charts.example.test"}
+  - {name: db, version: 1.0.0, repository: "file://../db"}
+""",
+    "charts/web/charts/queue/Chart.yaml": "{apiVersion: v2, name: queue, version: 1.0.0}",
+    "charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
+}
+STACKS = {
+    "network/main.tf": """\
+terraform {
+  backend "s3" {
+    bucket = "states"
+    key    = "network"
+  }
+}
+""",
+    "app/main.tf": """\
+data "terraform_remote_state" "network" {
+  backend = "s3"
+  config  = { bucket = "states", key = "network" }
+}
+output "subnet" { value = data.terraform_remote_state.network.outputs.subnet }
+""",
+}
+
+SCENARIOS: dict[Reason, dict[str, Scenario]] = {
+    Reason.NOT_FETCHED: {
+        "private-host": adding(
+            application(repoURL=PRIVATE_URL, chart="db", path=""), allowedSources=[PRIVATE_URL]
+        )
+    },
+    Reason.NOT_ALLOWED: {
+        "repository": adding(application(repoURL=OTHER_URL)),
+        "chart": adding(application(repoURL=CHARTS_URL, chart="db", path="")),
+    },
+    Reason.OTHER_REVISION: {"branch": adding(application(targetRevision="release"))},
+    Reason.MISSING_SOURCE: {
+        "undefined": adding(flux(sourceRef={"kind": "GitRepository", "name": "other"}, path="db")),
+        "bucket": adding(flux(sourceRef={"kind": "Bucket", "name": "files"})),
+    },
+    Reason.OWN_ARTIFACT: {
+        "same-path": Commit(
+            {
+                ROOT: flux(sourceRef={"kind": "OCIRepository", "name": "fleet"}),
+                "cluster/source.yaml": manifest(
+                    "OCIRepository", "fleet", url="oci://example.test/fleet"
+                ),
+            },
+            SCALED,
+        )
+    },
+    Reason.UNSUPPORTED: {"field": adding(release(upgrade={"preserveValues": True}), CHART)},
+    Reason.UNKNOWN_FIELD: {"typo": adding(application(directory={"recursive": True}))},
+    Reason.ODD_YAML: {
+        "merge-key": Commit(
+            ARGO, {"base/flags.yaml": manifest("ConfigMap", "flags") + "data: {a: b, <<: {a: c}}"}
+        )
+    },
+    Reason.ENCRYPTED: {"git-crypt": Commit({}, {"cluster/secret.yaml": "\0GITCRYPT\0"})},
+    Reason.PLUGIN: {"argo-cd": adding(application(plugin={"name": "vault"}))},
+    Reason.UNKNOWN_CLUSTERS: {"generator": adding(application_set({"clusters": {}}))},
+    Reason.CLUSTER_DATA: {
+        "generator": adding(application_set({"pullRequest": {}})),
+        "namespace": Commit(
+            {
+                ROOT: flux(path="pools"),
+                "pools/a.yaml": "{apiVersion: zoo.io/v1, kind: Pool, metadata: {name: a}}",
+            },
+            {ROOT: manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="pools")},
+        ),
+    },
+    Reason.MISSING_SETTING: {
+        "changed-source": Commit(
+            ARGO, {ROOT: application(repoURL=OTHER_URL)}, {"assumedAliases": [OTHER_URL]}
+        )
+    },
+    Reason.HIDDEN_VALUE: {
+        "changed-secret": Commit(
+            VARIABLES | USES_VARIABLE, {"cluster/vars.yaml": encrypted_secret("new")}
+        ),
+        "undefined-values": adding(
+            release(valuesFrom=[{"kind": "ConfigMap", "name": "values"}]), CHART
+        ),
+    },
+    Reason.UNSEEN_CHANGE: {"capabilities": Commit(RELEASE | CAPABILITIES, NEW_VALUES)},
+    Reason.NEW_USE: {
+        "secret": Commit(VARIABLES, USES_VARIABLE, has_mandatory_rules=True),
+        "lookup": Commit(RELEASE | CHART, LOOKUP, has_mandatory_rules=True),
+    },
+    Reason.RANDOM: {
+        "template": adding(
+            application_set(
+                {"list": {"elements": [{"a": "b"}]}}, path="{{ uuidv4 }}", goTemplate=True
+            )
+        )
+    },
+    Reason.NOT_COMPARABLE: {
+        "random-field": RandomField(
+            old=("web:1-k2Jf81mQ", "web:1-Zp0vT3xL"), new=("web:2-9wHs5bRd", "web:2-uE7cY2nA")
+        )
+    },
+    Reason.SEVERAL_DEFINITIONS: {
+        "files": Commit({"cluster/a.yaml": DEPLOYMENT}, {"cluster/b.yaml": SCALED["base/web.yaml"]})
+    },
+    Reason.ONE_SIDE: {"base-only": Commit(ARGO, {ROOT: application(plugin={"name": "vault"})})},
+    Reason.TIMING: {
+        "old-spec": Commit(ARGO, {ROOT: "", **SCALED}, has_mandatory_rules=True),
+        "planned-path": adding(flux(path="cluster")),
+    },
+    Reason.RESUMED: {"kustomization": Commit({ROOT: flux(suspend=True)}, {ROOT: flux()})},
+    Reason.OUTDATED_DEPENDENCY: {"copy": adding(application(path="charts/web"), OUTDATED_CHART)},
+    Reason.OTHER_STACK: {
+        "unplanned": BlockedStack(STACKS, {"network/outputs.tf": 'output "subnet" { value = 1 }'})
+    },
+    Reason.INCOMPLETE_PLAN: {
+        "incomplete": TerraformPlan(plan(complete=False)),
+        "unknown-action": TerraformPlan(plan(change("aws_instance.web", "teleport", {}, {}))),
+    },
+    Reason.LIMIT: {"pattern": adding(application(directory={"include": "{a,b}" * 20}))},
+    Reason.OLD_ERROR: {"missing-file": Commit(ARGO | MISSING_FILE, SCALED)},
+    Reason.NEW_ERROR: {
+        "missing-file": Commit(ARGO, MISSING_FILE),
+        "outside-repository": Commit(ARGO, {"base/kustomization.yaml": "resources: [../../a]"}),
+        "undeclared-field": adding(flux(targetNamspace="shop")),
+    },
+    Reason.PLACEHOLDER: {
+        "undefined-values": adding(
+            release(valuesFrom=[{"kind": "Secret", "name": "values"}]), CHART
+        )
+    },
+    Reason.ASSUMED_SOURCE: {
+        "same-paths": Commit(
+            {ROOT: application(repoURL=OTHER_URL)}, SCALED, {"assumedAliases": [OTHER_URL]}
+        )
+    },
+    Reason.RENDERED_ALONE: {
+        "no-deployer": Discovered(
+            KustomizeAgent,
+            {"path": "overlays/production"},
+            OVERLAY | {ROOT: application(path="db"), "db/db.yaml": manifest("ConfigMap", "db")},
+            SCALED,
+        )
+    },
+    Reason.REPAIRED: {
+        "missing-file": Commit(ARGO | MISSING_FILE, {"base/kustomization.yaml": None})
+    },
+    Reason.DEFAULT_VALUES: {
+        "chart": Discovered(HelmAgent, {"chart": "charts/web"}, CHART, NEW_VALUES)
+    },
+    Reason.ASKS_CLUSTER: {
+        "lookup": adding(release(), LOOKUP),
+        "capabilities": adding(release(), CAPABILITIES),
+    },
+    Reason.NOT_CHECKED: {
+        "policies": Commit(ARGO | {"cluster/policy.yaml": KYVERNO_POLICY}, SCALED),
+        "schema": adding(
+            release(),
+            CHART | {"charts/web/values.schema.json": '{"$ref": "https://example.test/a.json"}'},
+        ),
+    },
+    Reason.SKIPPED_NEIGHBORS: {
+        "namespace": Commit(
+            {ROOT: application() + NEIGHBORS, "base/flags.yaml": manifest("ConfigMap", "flags")},
+            {"base/flags.yaml": None},
+        )
+    },
+    Reason.BEHIND: {
+        "branch": PullRequest(
+            TargetBranch("main", merge_base="old", tip="new"), deployed_commit="new"
+        )
+    },
+    Reason.NOT_DEPLOYED: {
+        "version": PullRequest(
+            TargetBranch("main", merge_base="new", tip="new"), deployed_commit="old"
+        )
+    },
+    Reason.REMARK: {
+        "outdated-copy": adding(application(path="charts/web"), OUTDATED_CHART),
+        "secret-value": adding(
+            release(
+                valuesFrom=[
+                    {"kind": "Secret", "name": "vars", "valuesKey": "TAG", "targetPath": "a"}
+                ]
+            ),
+            CHART | {"cluster/vars.yaml": encrypted_secret("old")},
+        ),
+    },
+}
+WITHOUT_SCENARIO = {Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install"}
+CASES = [(reason, name) for reason, scenarios in SCENARIOS.items() for name in scenarios]
+
+
+@pytest.fixture(scope="module")
+def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
+    return make_settings(
+        helm=find_program(HELM),
+        kustomize=find_program(KUSTOMIZE),
+        cache_dir=tmp_path_factory.mktemp("cache"),
+    )
+
+
+@pytest.fixture
+async def planner(settings: Settings, tmp_path: Path) -> AsyncIterator[Planner]:
+    async with agent_tools(settings) as tools:
+        yield Planner(tools, tmp_path)
+
+
+def format_snapshot(diagnostics: Sequence[Doubt]) -> str:
+    """Return the sentences of a target's message, and the alerts of a report, which add advice."""
+    lines = [f"message: {sentence}\n" for sentence in describe_doubts(diagnostics)]
+    for diagnostic in diagnostics:
+        if is_unknown([diagnostic]):
+            lines.append(f"alert: {explain_doubt(diagnostic)}\n")
+
+    return "".join(dict.fromkeys(lines))
+
+
+@pytest.mark.parametrize(("reason", "name"), CASES)
+async def test_wording(planner: Planner, reason: Reason, name: str) -> None:
+    diagnostics = await SCENARIOS[reason][name].run(planner)
+
+    matching = [diagnostic for diagnostic in diagnostics if diagnostic.reason is reason]
+    assert matching, list(describe_doubts(diagnostics))
+    assert_golden(SNAPSHOTS / f"{reason}.{name}.txt", format_snapshot(matching))
+
+
+def test_every_reason_has_a_scenario_or_an_exception() -> None:
+    assert set(Reason) - {reason for reason, _ in CASES} == set(WITHOUT_SCENARIO)
+
+
+def test_every_snapshot_has_a_scenario() -> None:
+    snapshots = {path.stem for path in SNAPSHOTS.glob("*.txt")}
+
+    assert snapshots <= {f"{reason}.{name}" for reason, name in CASES}
