@@ -12,7 +12,9 @@ from foretell.kubernetes.agent import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
+from foretell.model.finding import Check
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.git import Files
@@ -39,7 +41,9 @@ from tests.support.kubernetes.gitops import (
     URL,
     Planner,
     describe_standing,
+    join_details,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -116,7 +120,8 @@ async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_ch
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
     done = await planner.commit(FLEET, README, plans_all=True)
     assert (done.is_affected, done.changed_files) == (True, ())
-    assert "missing doesn't exist" in describe_standing(done)
+    broken = "Application/default/broken"
+    assert "missing" in join_details(done, Reason.OLD_ERROR, broken, pre_existing=True)
 
 
 async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -> None:
@@ -157,15 +162,15 @@ async def test_an_unchanged_source_provides_what_a_changed_one_needs(planner: Pl
 
 
 @pytest.mark.parametrize(
-    ("before", "after"),
+    ("before", "after", "reason"),
     [
-        (REPOSITORY, REPOSITORY.replace(":1", ":2")),
-        (SECRET + REPOSITORY, SECRET.replace("word", "values.yaml") + REPOSITORY),
+        (REPOSITORY, REPOSITORY.replace(":1", ":2"), Reason.NOT_FETCHED),
+        (SECRET + REPOSITORY, SECRET.replace("word", "values.yaml") + REPOSITORY, Reason.OLD_ERROR),
     ],
     ids=["source", "secret"],
 )
 async def test_an_unchanged_release_is_affected_by_an_object_that_it_names(
-    planner: Planner, before: str, after: str
+    planner: Planner, before: str, after: str, reason: Reason
 ) -> None:
     values = [{"kind": "Secret", "name": "db"}] if "Secret" in before else []
     files = {
@@ -174,7 +179,7 @@ async def test_an_unchanged_release_is_affected_by_an_object_that_it_names(
         "apps/web.yaml": manifest("HelmRelease", "web", chart=REMOTE_CHART, valuesFrom=values),
     }
     done = await planner.commit(files, {"sources/objects.yaml": after})
-    assert "changes are unknown for HelmRelease/default/web" in done.message
+    assert (reason, "HelmRelease/default/web") in list_reasons(done)
 
 
 async def test_a_release_is_affected_by_the_repository_of_its_helm_chart(planner: Planner) -> None:
@@ -188,7 +193,7 @@ async def test_a_release_is_affected_by_the_repository_of_its_helm_chart(planner
     }
     edits = {"sources/objects.yaml": REPOSITORY.replace(":1", ":2") + chart}
     done = await planner.commit(files, edits)
-    assert "changes are unknown for HelmRelease/default/a" in done.message
+    assert (Reason.NOT_FETCHED, "HelmRelease/default/a") in list_reasons(done)
 
 
 async def test_an_object_that_an_unchanged_source_defines_is_not_deleted(planner: Planner) -> None:
@@ -208,7 +213,8 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, EDITED_CHART)
-    assert "a placeholder for a value from Secret/default/vars" in describe_standing(done)
+    details = join_details(done, Reason.REMARK, "HelmRelease/default/web", pre_existing=True)
+    assert "Secret/default/vars" in details
 
 
 async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner) -> None:
@@ -260,19 +266,28 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
 
 
 @pytest.mark.parametrize(
-    "root",
+    ("root", "reason"),
     [
-        application(path="overlays/production", plugin={}),
-        application(path="overlays/production", repoURL="https://mirror.example.test/fleet"),
-        application(path="overlays/production", targetRevision="release"),
-        application_set({"clusters": {}}, path="overlays/{{name}}"),
-        manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
-        flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
-        application(path="transformed"),
+        (application(path="overlays/production", plugin={}), Reason.PLUGIN),
+        (
+            application(path="overlays/production", repoURL="https://mirror.example.test/fleet"),
+            Reason.NOT_ALLOWED,
+        ),
+        (application(path="overlays/production", targetRevision="release"), Reason.OTHER_REVISION),
+        (application_set({"clusters": {}}, path="overlays/{{name}}"), Reason.UNKNOWN_CLUSTERS),
+        (
+            manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
+            Reason.CLUSTER_DATA,
+        ),
+        (
+            flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
+            Reason.OLD_ERROR,
+        ),
+        (application(path="transformed"), Reason.PLUGIN),
     ],
 )
 async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
-    planner: Planner, root: str
+    planner: Planner, root: str, reason: Reason
 ) -> None:
     files = OVERLAY | {
         ROOT: root,
@@ -283,7 +298,9 @@ async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
     done = await planner.commit(files, SCALED)
     assert "+  replicas: 2" in get_unrendered_diff(done)
     assert done.changed_files == ("base/web.yaml",)
-    assert "doesn't exist" not in done.message
+    assert [actual for actual, _ in list_reasons(done)] == [reason]
+    if reason is Reason.OLD_ERROR:  # a missing path would have this reason too
+        assert "spec.patchesJson6902" in join_details(done, reason)
 
 
 @pytest.mark.parametrize(
@@ -316,7 +333,7 @@ async def test_a_broken_kustomization_matters_only_if_its_files_change(planner: 
     path = "overlays/production"
     assert_unaffected(await planner.commit(files, README, KustomizeAgent, path=path))
     done = await planner.commit(files, SCALED, KustomizeAgent, path=path)
-    assert "base/missing.yaml doesn't exist" in done.message
+    assert "base/missing.yaml" in join_details(done, Reason.OLD_ERROR)
     assert "+  replicas: 2" in get_unrendered_diff(done)
 
 
@@ -405,10 +422,11 @@ async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None
     files = CHART | {ROOT: application("web", path="charts/web"), template: '{{ fail "old" }}'}
     done = await planner.commit(files, {template: f"\n{files[template]}"})
     assert (done.failure, done.is_complete) == ("", False)
-    assert done.message.count("it fails with or without this change") == 1
+    old_error = (Reason.OLD_ERROR, "Application/default/web")
+    assert (list_reasons(done), len(done.message.splitlines())) == ([old_error], 1)
     done = await planner.commit(files, README, plans_all=True)
     assert (done.failure, done.message) == ("", "")
-    assert describe_standing(done).count("it fails with or without this change") == 1
+    assert list_reasons(done, pre_existing=True) == [old_error]
     assert "new" in (await planner.commit(files, {template: '{{ fail "new" }}'})).failure
 
 
@@ -481,7 +499,7 @@ async def test_a_chart_that_cannot_be_pulled_is_unknown_for_both_agents(planner:
         await planner.commit(files, edits, HelmAgent, **config),
     ):
         assert (done.failure, done.changed_files) == ("", ("values.yaml",))
-        assert "cannot fetch a chart from 127.0.0.1:1" in done.message
+        assert "127.0.0.1:1" in join_details(done, Reason.NOT_FETCHED)
         assert "-a: 1\n+a: 2" in get_unrendered_diff(done)
         assert_absent(CANARY, repr(done))
 
@@ -493,8 +511,12 @@ async def test_files_of_an_unreachable_host_share_a_note(planner: Planner) -> No
     }
     files = {ROOT: flux("a") + flux("b"), **dict.fromkeys(edits, "resources: []")}
     done = await planner.commit(files, edits)
-    assert done.message.count("cannot fetch") == 1
-    assert "and 1 more: cannot fetch files from 127.0.0.1:1" in done.message
+    assert list_reasons(done) == [
+        (Reason.NOT_FETCHED, "Kustomization/default/a"),
+        (Reason.NOT_FETCHED, "Kustomization/default/b"),
+    ]
+    (note,) = done.message.splitlines()
+    assert "127.0.0.1:1" in note
 
 
 @pytest.mark.parametrize("key", ["secretname", "secret"])
@@ -524,8 +546,9 @@ async def test_only_a_random_function_needs_a_second_render(
 async def test_chart_that_drops_a_value_in_use(planner: Planner) -> None:
     edits, values = {VALUES: "{a: chart, c: chart}"}, {"a": "x", "b": "x", "z": "x"}
     done = await planner.commit(CHART, edits, HelmAgent, chart="charts/web", values=values)
-    messages = [item.message for item in done.results[0].findings if item.check == "unknown-values"]
-    assert messages == ["The chart web 1.0.0 no longer has the value `b`"]
+    (finding,) = (item for item in done.results[0].findings if item.check == Check.UNKNOWN_VALUES)
+    assert "web 1.0.0" in finding.message
+    assert [key for key in "abcdz" if f"`{key}`" in finding.message] == ["b"]
 
 
 async def test_an_object_with_two_equal_definitions_is_no_change(planner: Planner) -> None:

@@ -12,6 +12,7 @@ from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
+from foretell.reasons import Reason
 from foretell.system.sandbox import FunctionSandbox
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.affected import README, assert_unaffected
@@ -23,6 +24,7 @@ from tests.support.kubernetes.gitops import (
     URL,
     Planner,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -180,7 +182,7 @@ async def test_each_step_can_run_in_the_sandbox_of_a_server(planner: Planner) ->
 async def test_unknown_clusters_leave_the_local_one(planner: Planner) -> None:
     done = await planner.commit(APP | {ROOT: cluster_set({})}, SCALED)
     assert list_changes(done) == ["modify Deployment/shop/web"]
-    assert "only Argo CD knows which clusters it has" in done.message
+    assert list_reasons(done) == [(Reason.UNKNOWN_CLUSTERS, "ApplicationSet/default/web")]
     done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "apps/{{ .name }}")})
     assert done.failure == ""
 
@@ -212,18 +214,14 @@ async def test_a_file_that_a_templated_generator_reads_is_an_input(planner: Plan
     assert done.changed_files == ("teams/red.yaml",)
 
 
-@pytest.mark.parametrize(
-    ("path", "reason", "is_error"),
-    [
-        ("{{ required `a` .name }}", 'function "required" not defined', True),
-        ("{{ uuidv4 }}", "a random value", False),
-    ],
-)
-async def test_a_template_that_cannot_be_planned(
-    planner: Planner, path: str, reason: str, is_error: bool
-) -> None:
-    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, path)})
-    assert reason in (done.failure if is_error else done.message)
+async def test_a_template_with_an_undefined_function_is_an_error(planner: Planner) -> None:
+    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ required `a` .name }}")})
+    assert 'function "required" not defined' in done.failure
+
+
+async def test_a_template_with_a_random_value_is_unknown(planner: Planner) -> None:
+    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ uuidv4 }}")})
+    assert list_reasons(done) == [(Reason.RANDOM, "ApplicationSet/default/web")]
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import pytest
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
@@ -22,7 +23,9 @@ from tests.support.kubernetes.gitops import (
     URL,
     Planner,
     describe_standing,
+    join_details,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -122,9 +125,11 @@ async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> 
     }
     edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
     rows = (await planner.commit(files, edits, applicationRows=True)).parts
-    assert [name for name, row in rows.items() if "would refuse" in describe_standing(row)] == [
-        "apps"
-    ]
+    notes = {
+        name: join_details(row, Reason.REMARK, pre_existing=True) for name, row in rows.items()
+    }
+    assert [name for name, note in notes.items() if note] == ["apps"]
+    assert '"OLD"' in notes["apps"]
 
 
 async def test_a_field_that_the_crd_lacks_is_an_error_only_if_it_is_new(planner: Planner) -> None:
@@ -141,7 +146,7 @@ async def test_a_custom_kind_without_a_namespace_is_cluster_scoped(planner: Plan
     assert_complete(await planner.commit(files, custom), "add Pool/a")
     done = await planner.commit(files | custom | {ROOT: flux(targetNamespace="a")}, {ROOT: flux()})
     assert not any("Pool" in change for change in list_changes(done))
-    assert "Pool/a has a namespace on only one side" in done.message
+    assert "Pool/a" in join_details(done, Reason.CLUSTER_DATA)
 
 
 async def test_too_large_variables_are_an_error(planner: Planner) -> None:
@@ -163,7 +168,7 @@ async def test_the_kustomization_of_the_planned_path_replaces_it(planner: Planne
     assert done.message == ""
     hidden = {ROOT: in_namespace(root), "cluster/a.json": config_map("hidden")}
     done = await planner.commit({"cluster/b.yaml": config_map()}, hidden)
-    assert "it now deploys the planned path" in done.message
+    assert list_reasons(done) == [(Reason.TIMING, "Kustomization/default/cluster")]
 
 
 SOPS = {
@@ -190,19 +195,19 @@ async def test_variables_artifacts_and_templates_work_in_child_processes(planner
     async with FunctionSandbox(max_processes=1) as isolation:
         planner = replace(planner, tools=replace(planner.tools, isolation=isolation))
         done = await planner.commit(files, edits | {"tenants/red/b.yaml": "a: b"})
-    assert "a value from Secret/default/vars that may change" in done.message + done.failure
+    assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE, "ConfigMap/default/a")
     assert "failed to decode Kubernetes YAML from tenants/red/b.yaml" in done.failure
 
 
 async def test_a_mandatory_rule_cannot_judge_a_new_use_of_a_secret(planner: Planner) -> None:
-    async def plan(**data: str) -> str:
+    async def plan(**data: str) -> Done:
         edits = {"apps/web.yaml": config_map("a", host="web.${A}", **data)}
         context = planner.make_context(SOPS, edits, path="cluster")
         context = replace(context, has_mandatory_rules=True)
-        return (await plan_until_done(ManifestsAgent(planner.tools), context))[0].message
+        return (await plan_until_done(ManifestsAgent(planner.tools), context))[0]
 
-    assert await plan(role="view") == ""
-    assert "a new use of a value from Secret/default/vars" in await plan(role="${A}")
+    assert (await plan(role="view")).message == ""
+    assert "Secret/default/vars" in join_details(await plan(role="${A}"), Reason.NEW_USE)
 
 
 async def test_only_the_users_of_a_changed_key_are_unknown(planner: Planner) -> None:
@@ -211,10 +216,10 @@ async def test_only_the_users_of_a_changed_key_are_unknown(planner: Planner) -> 
     files["child/c.yaml"] = config_map("c", host="${HOST^^}") + config_map("d")
     done = await planner.commit(files, {"vars/vars.yaml": encrypted(A=2, B=1)})
     assert list_changes(done) == ["modify Secret/default/vars"]
-    assert done.message == (
-        "changes are unknown for ConfigMap/default/a and 2 more: it uses a value from "
-        "Secret/default/vars that may change with this commit"
-    )
+    users = ["ConfigMap/default/a", "ConfigMap/default/c", "Kustomization/default/child"]
+    assert list_reasons(done) == [(Reason.HIDDEN_VALUE, user) for user in users]
+    (note,) = done.message.splitlines()
+    assert "Secret/default/vars" in note
 
 
 async def test_a_secret_outside_of_git_matters_only_to_a_new_use(planner: Planner) -> None:
@@ -222,7 +227,7 @@ async def test_a_secret_outside_of_git_matters_only_to_a_new_use(planner: Planne
     done = await planner.commit(files, {"apps/new.yaml": config_map("new")})
     assert_complete(done, "add ConfigMap/default/new")
     done = await planner.commit(files, {"apps/new.yaml": config_map("new", a="${C:=c}")})
-    assert "ConfigMap/default/new: it uses a value from Secret/default/vars" in done.message
+    assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE, "ConfigMap/default/new")
 
 
 async def test_an_optional_object_is_found_in_a_later_source(planner: Planner) -> None:
@@ -248,7 +253,9 @@ async def test_a_release_is_rendered_with_a_placeholder(planner: Planner) -> Non
     overridden = {VALUES: CHART[VALUES].replace("a: chart", "db: {user: x}, a: chart")}
     assert_unchanged(await planner.commit(files, overridden))
     done = await planner.commit(files, {ROOT: secret.replace(CANARY, "other") + release})
-    assert "ConfigMap/default/web and 1 more: it uses a value from Secret" in done.message
+    users = ["ConfigMap/default/web", "HelmRelease/default/web"]
+    assert list_reasons(done) == [(Reason.HIDDEN_VALUE, user) for user in users]
+    assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE)
 
 
 @pytest.mark.parametrize(
@@ -375,30 +382,36 @@ async def test_the_template_of_a_resource_set_is_a_go_template(planner: Planner)
 
 
 @pytest.mark.parametrize(
-    ("root", "reason"),
+    ("root", "reason", "name"),
     [
-        (resource_set(inputsFrom=[{"name": "a"}]), "spec.inputsFrom isn't supported"),
-        (flux(path="./", sourceRef={**OWN_SOURCE, "name": "all"}), "GitRepository/default/all"),
+        (resource_set(inputsFrom=[{"name": "a"}]), Reason.UNSUPPORTED, "spec.inputsFrom"),
+        (
+            flux(path="./", sourceRef={**OWN_SOURCE, "name": "all"}),
+            Reason.MISSING_SOURCE,
+            "GitRepository/default/all",
+        ),
         (
             flux(path="./")
             + manifest("GitRepository", "flux-system", url=URL, ref={"semver": "*"}),
-            "spec.ref.semver isn't supported",
+            Reason.UNSUPPORTED,
+            "spec.ref.semver",
         ),
     ],
     ids=["inputs", "undefined source", "unsupported source"],
 )
 async def test_an_owner_that_cannot_be_rendered_may_read_its_paths(
-    planner: Planner, root: str, reason: str
+    planner: Planner, root: str, reason: Reason, name: str
 ) -> None:
     done = await planner.commit(TENANTS | {ROOT: root}, {"tenants/red/a.yaml": config_map()})
-    assert (done.results[0].has_changes, reason in done.message) == (None, True)
+    assert done.results[0].has_changes is None
+    assert name in join_details(done, reason)
 
 
 async def test_an_object_that_deploys_with_another_tool_is_unknown(planner: Planner) -> None:
     chart = "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: a}, spec: {b: %d}}"
     assert not (await planner.commit({ROOT: chart % 1}, {"README.md": ""})).is_affected
     done = await planner.commit({ROOT: chart % 1}, {ROOT: chart % 2})
-    assert "HelmChart/default/a: Foretell can't see what it deploys" in done.message
+    assert list_reasons(done) == [(Reason.UNSUPPORTED, "HelmChart/default/a")]
 
 
 async def test_a_chart_sees_the_apis_of_its_cluster(planner: Planner) -> None:
@@ -430,7 +443,7 @@ async def test_a_chart_sees_the_apis_of_its_cluster(planner: Planner) -> None:
         {**files, "cluster/web.yaml": None, "cluster/c.yaml": crds}, after
     )
     assert "a: new-true-false-true-true" in installed.results[0].proposed
-    assert "set `apiVersions`" in (await planner.commit(files, after)).message
+    assert "`apiVersions`" in join_details(await planner.commit(files, after), Reason.OLD_ERROR)
 
 
 async def test_a_new_lookup_is_a_finding(planner: Planner) -> None:

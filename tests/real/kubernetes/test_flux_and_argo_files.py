@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
 from tests.support.git import commit_files
@@ -25,6 +26,7 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     URL,
     Planner,
+    join_details,
     list_changes,
     manifest,
 )
@@ -123,28 +125,37 @@ async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> N
 
 
 @pytest.mark.parametrize(
-    ("root", "reason"),
+    ("root", "reason", "text"),
     [
-        (application(repoURL="http://127.0.0.1:1/other.git"), "allowedSources"),
-        (application(repoURL="file:///etc"), "isn't the URL of a server"),
-        (application(targetRevision="develop"), "it tracks develop"),
-        (application(plugin={}), "plug-in"),
-        (application(helm={"valueFiles": ["http://127.0.0.1:1/values.yaml"]}), "allowedSources"),
-        (application(helm={"valueFiles": ["s3://bucket/values.yaml"]}), "isn't HTTP"),
-        (application_set({"clusters": {}}), "which clusters"),
-        (manifest("Kustomization", "x", sourceRef={"kind": "Bucket", "name": "x"}), "Bucket"),
+        (application(repoURL="http://127.0.0.1:1/other.git"), Reason.NOT_ALLOWED, "allowedSources"),
+        (application(repoURL="file:///etc"), Reason.UNSUPPORTED, "URL"),
+        (application(targetRevision="develop"), Reason.OTHER_REVISION, "develop"),
+        (application(plugin={}), Reason.PLUGIN, "`plugins`"),
+        (
+            application(helm={"valueFiles": ["http://127.0.0.1:1/values.yaml"]}),
+            Reason.NOT_ALLOWED,
+            "allowedSources",
+        ),
+        (application(helm={"valueFiles": ["s3://bucket/values.yaml"]}), Reason.UNSUPPORTED, "HTTP"),
+        (application_set({"clusters": {}}), Reason.UNKNOWN_CLUSTERS, "`clusters`"),
+        (
+            manifest("Kustomization", "x", sourceRef={"kind": "Bucket", "name": "x"}),
+            Reason.MISSING_SOURCE,
+            "Bucket",
+        ),
         (
             manifest("Kustomization", "x", sourceRef={**OWN_SOURCE, "name": "x"}),
+            Reason.MISSING_SOURCE,
             "GitRepository/default/x",
         ),
     ],
     ids=lambda text: "" if "\n" in text else text,
 )
-async def test_an_unsupported_source_is_unknown(planner: Planner, root, reason) -> None:
+async def test_an_unsupported_source_is_unknown(planner: Planner, root, reason, text) -> None:
     files = {ROOT: root, "base/web.yaml": DEPLOYMENT}
     done = await planner.manifests(files, {})
     assert (done.results[0].has_changes, done.results[0].content_hash) == (None, "")
-    assert reason in done.message
+    assert text in join_details(done, reason)
     assert (await planner.manifests(files, {}, follow=False)).results[0].has_changes is False
 
 

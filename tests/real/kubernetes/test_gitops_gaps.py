@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.deployers import IN_DEFAULT, OWN_CHART, ROOT, SECRET, application
 from tests.support.kubernetes.gitops import (
@@ -14,6 +15,7 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     Planner,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -65,7 +67,7 @@ async def test_omitted_objects_are_listed_and_their_secrets_masked(planner: Plan
     done = await planner.kustomize(files, edits)
     assert list_changes(done) == ["modify Deployment/default/web"]
     assert_absent(CANARY, repr(done))
-    assert "Secret/default/db: may be added" in done.message
+    assert (Reason.ONE_SIDE, "Secret/default/db") in list_reasons(done)
 
 
 async def test_secret_variables_are_masked_in_another_cluster(planner: Planner) -> None:
@@ -168,7 +170,7 @@ async def test_an_edited_reference_to_an_incomparable_object_is_a_change(
     title = f"Deployment/default/{prefix}web"
     assert list_changes(done) == ([] if old == new else [f"modify {title}"])
     if prefix and old == new:
-        assert f"changes are unknown for {title}" in done.message
+        assert (Reason.ONE_SIDE, title) in list_reasons(done)
 
 
 async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) -> None:
@@ -190,7 +192,8 @@ async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) 
     }.items():
         done = await planner.manifests(files, edits, part=name, parts=("web", "db", "x", "missing"))
         assert (list_changes(done), done.results[0].has_changes) == expected
-        assert ("plug-in" in done.message) == (name in ("x", "missing"))
+        reasons = [reason for reason, _ in list_reasons(done)]
+        assert reasons == ([Reason.PLUGIN] if name in ("x", "missing") else [])
         assert_absent(CANARY, repr(done))
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import replace
@@ -18,6 +19,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
@@ -33,8 +35,9 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     URL,
     Planner,
-    describe_standing,
+    join_details,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -137,7 +140,7 @@ async def test_a_remote_file_is_downloaded_if_it_is_allowed(
     assert "+  replicas: 2" in str((await trust(planner).kustomize(first, second)).results[0].diff)
     done = await trust(planner).kustomize(first, missing)
     assert (list_changes(done), done.results[0].has_changes) == ([], None)
-    assert "status 404" in done.message
+    assert "status 404" in join_details(done, Reason.NOT_FETCHED)
 
 
 async def test_a_chart_is_pulled_from_a_private_registry(
@@ -245,7 +248,7 @@ async def test_a_missing_version_fails_and_an_unreachable_one_is_unknown(
 
     missing = await plan("1.10.0")
     assert "no such version. The newest is 1.2.3" in missing.failure
-    assert "may be deleted" not in missing.message
+    assert list_reasons(missing) == [(Reason.NEW_ERROR, "HelmRelease/default/web")]
     down = await plan("1.10.0", "http://127.0.0.1:9")
     assert (down.failure, down.is_complete) == ("", False)
 
@@ -256,7 +259,9 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
     publish_chart(remote, archive)
     ranged = release(remote.url, "^1")
     kept = await trust(planner).commit(ranged, release(remote.url, "^1", values={"a": "b"}))
-    assert (describe_standing(kept), kept.is_complete) == ("web ^1 resolves to 1.2.3", True)
+    (note,) = kept.doubts
+    assert (note.reason, note.is_standing, kept.is_complete) == (Reason.REMARK, True, True)
+    assert re.search(r"web \^1 .* 1\.2\.3", note.detail)
     dependency = f"\ndependencies: [{{name: web, repository: '{remote.url}', version: %s}}]"
     chart = "apiVersion: v2\nname: shop\nversion: 1.0.0" + dependency
     wrappers = [{"shop/Chart.yaml": chart % version} for version in ("1.2.3", "^1")]
@@ -264,7 +269,8 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
         await trust(planner).commit(release(remote.url, "1.2.3"), ranged),
         await trust(planner).commit(wrappers[0], wrappers[1], HelmAgent, chart="shop"),
     ):
-        assert "web ^1 resolves to 1.2.3, but can change" in new.message
+        assert re.search(r"web \^1 .* 1\.2\.3", join_details(new, Reason.REMARK))
+        assert [change.can_move for change in new.remotes] == [True]
         assert not new.is_complete
 
 
@@ -320,13 +326,13 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
             "modify Deployment/shop/web",
             "modify OCIRepository/default/web",
         ]
-    assert "web 1.x resolves to 1.1.0+build.7" in done.message
+    assert re.search(r"web 1\.x .* 1\.1\.0\+build\.7", join_details(done, Reason.REMARK))
     assert "no such version" in (await plan(tag="1.1")).failure
     assert "Flux refuses `@`" in (await plan(tag=f"1.2.0@{digest}")).failure
 
     own = await trust(planner).commit({**deploy(tag="1.0.0"), **OVERLAY}, SCALED)
     assert own.results[0].has_changes is None
-    assert "built from this repository" in own.message
+    assert (Reason.OWN_ARTIFACT, "Kustomization/default/web") in list_reasons(own)
 
 
 async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -> None:
@@ -342,7 +348,7 @@ async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -
 
         done = await plan({}, "charts/web", repoAliases=[])
         assert "add ConfigMap/default/web" in list_changes(done)
-        assert "charts main resolves to " in done.message
+        assert "charts main" in join_details(done, Reason.REMARK)
         assert "add Deployment/default/web" in list_changes(
             await plan({}, ".", repoAliases=[f"{url}/acme/fleet"])
         )

@@ -14,11 +14,13 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
+from foretell.kubernetes.agent import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
 from foretell.model.result import Action, Done, KindResult
+from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.testing.agents import (
@@ -31,7 +33,7 @@ from foretell.testing.agents import (
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
 from tests.support.git import commit_files, write_files
-from tests.support.kubernetes.gitops import describe_standing
+from tests.support.kubernetes.gitops import join_details, list_reasons
 
 CANARY = "canary-8d1f-secret"
 
@@ -224,7 +226,7 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
     changes = index_by_kind(outcome)["manifest"].resources
     assert {change.action for change in changes} == {Action.ADD}
     assert all("new target" in change.tags for change in changes)
-    assert "deployed version is unknown" in outcome.message
+    assert UNKNOWN_CURRENT_NOTE in outcome.message
 
 
 @HELM_4_ONLY
@@ -308,7 +310,7 @@ async def test_a_schema_cannot_read_files(
     charts.write("charts/web/values.schema.json", schema)
     outcome = await run_plan(tools, source=charts.commit())
     assert CANARY not in repr(outcome)
-    assert "the values aren't checked" in outcome.message
+    assert (Reason.NOT_CHECKED, "") in list_reasons(outcome)
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
     assert "/tag" in (await get_plan_error(tools, charts.commit(), CONFIG)).message
 
@@ -390,14 +392,16 @@ async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> N
         '{{ $old := lookup "v1" "Secret" .Release.Namespace "web" }}\n',
     )
     source = charts.commit()
-    capabilities, lookup = "if the cluster has certain APIs", "calls `lookup`"
-    message = describe_standing(await run_plan(tools, source=source, current=source))
-    assert capabilities in message
-    assert lookup in message
+    outcome = await run_plan(tools, source=source, current=source)
+    details = join_details(outcome, Reason.ASKS_CLUSTER, pre_existing=True)
+    assert "`apiVersions`" in details
+    assert "`lookup`" in details
+
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
-    message = describe_standing(await run_plan(tools, source=source, current=source, config=config))
-    assert capabilities not in message
-    assert lookup in message
+    outcome = await run_plan(tools, source=source, current=source, config=config)
+    details = join_details(outcome, Reason.ASKS_CLUSTER, pre_existing=True)
+    assert "`apiVersions`" not in details
+    assert "`lookup`" in details
 
 
 async def test_a_packed_chart_renders_the_same_as_its_folder(
@@ -606,7 +610,7 @@ async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Chart
     )
     error = await get_plan_error(tools, charts.commit(), {**CONFIG, "timeout": "2s"})
     assert error.reason in ("timeout", "rejected")
-    assert "did not finish within 2 s" in error.message or "memory" in error.message
+    assert ("2 s" if error.reason == "timeout" else "memory") in error.message
 
 
 @HELM_4_ONLY

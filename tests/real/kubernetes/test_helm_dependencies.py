@@ -1,5 +1,6 @@
 """Dependencies from another folder (`file://`), compared with `helm dependency build`."""
 
+import re
 import subprocess
 from pathlib import Path
 from unittest.mock import Mock
@@ -10,13 +11,15 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import open_chart
 from foretell.kubernetes.helm.helmignore import list_chart_files
+from foretell.model.finding import Check
+from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.api_server import FindProgram
 from tests.support.kubernetes.deployers import ROOT, application
-from tests.support.kubernetes.gitops import CANARY, CHART, Planner
+from tests.support.kubernetes.gitops import CANARY, CHART, Planner, join_details
 
 WEB = (
     "apiVersion: v2\nname: web\nversion: 1.0.0\n"
@@ -152,7 +155,8 @@ async def test_agents_warn_about_an_outdated_copy(planner: Planner, chart: str) 
         (await plan_until_done(HelmAgent(planner.tools), context))[0],
         await planner.manifests(files, edits),
     ):
-        assert "the copy of queue in charts/ of chart web doesn't match its version" in done.message
+        for name in ("queue", "chart web", "Chart.lock"):
+            assert name in join_details(done, Reason.REMARK)
         assert_absent(CANARY, done.message)
 
 
@@ -176,7 +180,7 @@ async def test_an_outdated_copy_beside_a_missing_dependency_makes_the_result_unk
         await planner.manifests(files, edits),
     ):
         assert done.results[0].has_changes is has_changes
-        assert "doesn't match its file:// source" in done.message
+        assert "file://" in join_details(done, Reason.REMARK)
     edits["web/templates/new.yaml"] = "{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}"
     context = planner.make_context(files, edits, chart="web")
     changed, _ = await plan_until_done(HelmAgent(planner.tools), context)
@@ -237,4 +241,5 @@ async def test_a_value_that_a_dependency_drops_is_reported(planner: Planner) -> 
     edits = {"charts/web/values.yaml": "b: chart"}
     done = await planner.commit(files, edits, HelmAgent, chart="charts/shop")
     (finding,) = done.results[0].findings
-    assert finding.message.endswith("no longer has the value `site.a`")
+    assert finding.check == Check.UNKNOWN_VALUES
+    assert re.findall(r"`(site\.\w+)`", finding.message) == ["site.a"]

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import gzip
 import json
+import re
 import socket
 from collections.abc import Callable
 from dataclasses import replace
@@ -19,6 +20,7 @@ from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Source
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
+from foretell.reasons import Reason
 from foretell.testing.agents import make_context, make_side
 from tests.support.canary import assert_absent
 from tests.support.helm.remote import (
@@ -30,6 +32,7 @@ from tests.support.helm.remote import (
     publish_chart,
     push_chart,
 )
+from tests.support.kubernetes.gitops import join_details
 
 HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
 """For tests of Foretell's own logic, which the other program would only repeat."""
@@ -243,9 +246,7 @@ async def test_a_failed_upgrade_is_not_the_current_side(
     publish_release(remote, *texts, last=status)
     outcome = await run_plan(tools, make_live_config(archive))
     assert "-  a: deployed" in (get_manifest(outcome).diff or "")
-    assert f"revision 2 of the live release is {status}: the current side is revision 1" in (
-        outcome.message
-    )
+    assert re.search(f"revision 2.*{status}.*revision 1", join_details(outcome, Reason.REMARK))
 
 
 async def test_an_uninstalled_release_is_a_new_target(

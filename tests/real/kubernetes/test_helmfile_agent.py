@@ -13,6 +13,7 @@ from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.cli import Build
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
 from tests.support.git import Files
@@ -22,7 +23,7 @@ from tests.support.kubernetes.gitops import (
     OVERLAY,
     SCALED,
     Planner,
-    describe_standing,
+    join_details,
     list_changes,
 )
 
@@ -105,7 +106,7 @@ async def test_only_installed_false_uninstalls(planner: Planner) -> None:
     done = await plan(planner, files, edits)
     kept = {change.name: change.is_kept for change in done.results[0].resources}
     assert kept == {"web": False, "removed": True, "skipped": True}
-    assert "no longer manages removed, skipped" in done.message
+    assert "removed, skipped" in join_details(done, Reason.REMARK)
 
 
 async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> None:
@@ -116,25 +117,41 @@ async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> 
 
 
 @pytest.mark.parametrize(
-    ("edits", "text"),
+    ("edits", "reason", "text"),
     [
-        ({"plain.yaml": "a: false\n<<: {a: true}"}, "plain.yaml, line 2: deployers differ"),
-        ({"web.yaml.gotmpl": 'a: 1\n{{ print "--" "-" }}\na: 2'}, "web.yaml.gotmpl, line 2"),
-        ({"web.yaml.gotmpl": "a: no # ref+"}, "beside a secret reference"),
-        (helmfile(BOTH_FILES, helmBinary="./tools/h"), "tools/h"),
-        (helmfile(BOTH_FILES, helmBinary="helm3"), "helmBinary or its files changed"),
-        (helmfile(BOTH_FILES, helmDefaults={"args": ["--dry-run"]}), "helmDefaults.args"),
-        (helmfile(BOTH_FILES, helmDefaults={"args": ["--kubeconfig=a"]}), "helmDefaults.args"),
-        (helmfile(BOTH_FILES, helmDefaults={"diffArgs": ["--post-renderer=a"]}), "diffArgs"),
-        (helmfile({**BOTH_FILES, "chartPath": "charts/other"}), "chartPath"),
+        ({"plain.yaml": "a: false\n<<: {a: true}"}, Reason.ODD_YAML, "plain.yaml, line 2"),
+        (
+            {"web.yaml.gotmpl": 'a: 1\n{{ print "--" "-" }}\na: 2'},
+            Reason.ODD_YAML,
+            "web.yaml.gotmpl, line 2",
+        ),
+        ({"web.yaml.gotmpl": "a: no # ref+"}, Reason.ODD_YAML, "web.yaml.gotmpl, line 1"),
+        (helmfile(BOTH_FILES, helmBinary="./tools/h"), Reason.OLD_ERROR, "tools/h"),
+        (helmfile(BOTH_FILES, helmBinary="helm3"), Reason.UNSUPPORTED, "helmBinary"),
+        (
+            helmfile(BOTH_FILES, helmDefaults={"args": ["--dry-run"]}),
+            Reason.UNSUPPORTED,
+            "helmDefaults.args",
+        ),
+        (
+            helmfile(BOTH_FILES, helmDefaults={"args": ["--kubeconfig=a"]}),
+            Reason.UNSUPPORTED,
+            "helmDefaults.args",
+        ),
+        (
+            helmfile(BOTH_FILES, helmDefaults={"diffArgs": ["--post-renderer=a"]}),
+            Reason.UNSUPPORTED,
+            "diffArgs",
+        ),
+        (helmfile({**BOTH_FILES, "chartPath": "charts/other"}), Reason.UNSEEN_CHANGE, "chartPath"),
     ],
 )
 async def test_what_a_deployment_does_differently_is_unknown(
-    planner: Planner, edits: Files, text: str
+    planner: Planner, edits: Files, reason: Reason, text: str
 ) -> None:
     done = await plan(planner, {**helmfile(BOTH_FILES), "plain.yaml": ""}, edits)
     assert (done.results[0].has_changes, done.failure) == (None, "")
-    assert text in done.message
+    assert text in join_details(done, reason)
 
 
 async def test_an_unchanged_helm_binary_and_shared_values_files_work(planner: Planner) -> None:
@@ -156,8 +173,9 @@ async def test_what_cannot_be_rendered_is_unknown_with_its_values(planner: Plann
     done = await plan(planner, files, {**LARGE, "patch.yaml": "{}"})
     assert [result.has_changes for result in done.results] == [None, None]
     assert "+  a: large" in (done.results[1].diff or "")
-    assert "add https://charts.example.test to allowedSources" in done.message
-    assert "Release/default/patched: jsonPatches isn't supported" in done.message
+    for name in ("https://charts.example.test", "allowedSources"):
+        assert name in join_details(done, Reason.NOT_ALLOWED, "Release/default/web")
+    assert "jsonPatches" in join_details(done, Reason.UNSUPPORTED, "Release/default/patched")
 
 
 async def test_hooks_commands_and_backends_are_placeholders(
@@ -181,7 +199,8 @@ async def test_hooks_commands_and_backends_are_placeholders(
     assert list_changes(done) == ["modify ConfigMap/default/web"]
     for text in ("b: placeholder-token -", "c: placeholder-exec", "placeholder-vault://db"):
         assert text in done.results[0].proposed
-    assert "web.yaml.gotmpl calls `exec`" in done.message
+    for name in ("web.yaml.gotmpl", "`exec`"):
+        assert name in join_details(done, Reason.PLUGIN)
     assert not (tmp_path / "ran").exists()
 
 
@@ -296,7 +315,8 @@ async def test_templates_for_helmfile_before_version_1_are_evaluated(planner: Pl
     text = str(helmfile(release())[FILE]) + "{{ if false }}\nhelmBinary: other\n{{ end }}\n"
     done = await plan(planner, {"helmfile.yaml": text}, LARGE, path="helmfile.yaml")
     assert (list_changes(done), done.message) == (["modify ConfigMap/default/web"], "")
-    assert "assumes an older version" in describe_standing(done)
+    for name in ("helmfile.yaml", ".gotmpl"):
+        assert name in join_details(done, Reason.REMARK, pre_existing=True)
     edit = {"helmfile.yaml": text.replace("web.yaml.gotmpl", "plain.yaml"), "plain.yaml": "a: 1"}
     done = await plan(planner, {"helmfile.yaml": text}, edit, path="helmfile.yaml")
     assert done.changed_files == ("helmfile.yaml", "plain.yaml")

@@ -8,11 +8,12 @@ import pytest
 
 from foretell.kubernetes.gitops.jsonnet_agent import JsonnetAgent
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.git import Files
 from tests.support.kubernetes.affected import README, assert_unaffected
 from tests.support.kubernetes.deployers import ROOT, application
-from tests.support.kubernetes.gitops import CANARY, CHART, Planner, list_changes
+from tests.support.kubernetes.gitops import CANARY, CHART, Planner, join_details, list_changes
 
 MAIN = "environments/prod/main.jsonnet"
 LIBRARY = """function(name, data)
@@ -81,18 +82,25 @@ async def test_variables_and_native_functions(planner: Planner) -> None:
 
 
 @pytest.mark.parametrize(
-    ("edits", "reason"),
+    ("edits", "reason", "names"),
     [
-        ({MAIN: "std.extVar('stage')"}, "needs stage. Add it to `extVars`"),
-        ({MAIN: "{title: 'dashboard'}"}, "the output.title is a string"),
-        ({MAIN: "import 'k.libsonnet'"}, "add that folder to `libs`"),
-        ({MAIN: "import 'k.libsonnet'", "jsonnetfile.json": "{}"}, "commit vendor"),
+        ({MAIN: "std.extVar('stage')"}, Reason.MISSING_SETTING, ["stage", "`extVars`"]),
+        ({MAIN: "{title: 'dashboard'}"}, Reason.UNSUPPORTED, [".title", "string"]),
+        ({MAIN: "import 'k.libsonnet'"}, Reason.MISSING_SETTING, ["k.libsonnet", "`libs`"]),
+        (
+            {MAIN: "import 'k.libsonnet'", "jsonnetfile.json": "{}"},
+            Reason.MISSING_SETTING,
+            ["k.libsonnet", "vendor"],
+        ),
     ],
 )
-async def test_missing_input_is_unknown(planner: Planner, edits: Files, reason: str) -> None:
+async def test_missing_input_is_unknown(
+    planner: Planner, edits: Files, reason: Reason, names: list[str]
+) -> None:
     done = await plan(planner, {MAIN: "[]"}, edits)
     assert (done.results[0].has_changes, done.failure) == (None, "")
-    assert reason in done.message
+    for name in names:
+        assert name in join_details(done, reason)
 
 
 async def test_a_chart_of_tanka_is_an_input_that_is_not_rendered(planner: Planner) -> None:

@@ -14,6 +14,7 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef
+from foretell.reasons import Reason
 from foretell.system.sandbox import FunctionSandbox
 from foretell.system.settings import make_settings
 from foretell.testing.agents import (
@@ -36,6 +37,7 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     Planner,
     list_changes,
+    list_reasons,
     manifest,
 )
 
@@ -224,8 +226,9 @@ async def test_no_field_leads_out_of_the_repository(planner: Planner, field: str
 async def test_addresses_and_plugins_are_unknown(planner: Planner, field: str) -> None:
     done = await planner.kustomize(OVERLAY, extend_overlay(field))
     assert (done.results[0].has_changes, list_changes(done)) == (None, [])
-    assert "changes are unknown" in done.message
-    assert "everything is deleted" not in done.message
+    reasons = {reason for reason, _ in list_reasons(done)}
+    assert reasons & {Reason.NOT_ALLOWED, Reason.UNSUPPORTED, Reason.PLUGIN}
+    assert done.notes == (), "no note may claim that all objects are deleted"
     assert_absent(CANARY, repr(done))
 
 
@@ -286,7 +289,7 @@ async def test_a_second_definition_does_not_hide_a_change(planner: Planner) -> N
     files = {"cluster/a.yaml": DEPLOYMENT, "cluster/b.yaml": DEPLOYMENT}
     done = await planner.manifests(files, {"cluster/a.yaml": SCALED["base/web.yaml"]})
     assert done.results[0].has_changes is None
-    assert "Deployment/default/web: it has several definitions" in done.message
+    assert (Reason.SEVERAL_DEFINITIONS, "Deployment/default/web") in list_reasons(done)
 
 
 @pytest.mark.parametrize(("repository", "file"), [("fleet", "base/web.yaml"), ("other", "")])

@@ -11,6 +11,7 @@ import structlog
 
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system import program_log
 from foretell.system.log import forward_program_log
 from foretell.testing.agents import plan_until_done
@@ -19,7 +20,14 @@ from tests.support.git import Files
 from tests.support.helm.remote import FakeRemote, pack_chart
 from tests.support.kubernetes.affected import count_runs, open_counting_planner
 from tests.support.kubernetes.findings import workload
-from tests.support.kubernetes.gitops import CANARY, CHART, URL, Planner, describe_standing, manifest
+from tests.support.kubernetes.gitops import (
+    CANARY,
+    CHART,
+    URL,
+    Planner,
+    list_reasons,
+    manifest,
+)
 
 SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }}-settings}"
 
@@ -64,7 +72,8 @@ async def test_a_missing_object_is_reported_only_if_all_neighbors_are_rendered(
     done = await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
     assert count_runs(planner)["template"] == 10
     assert list_checks(done) == ({"missing-object"} if is_complete else set())
-    assert ("plan with `--all`" in describe_standing(done)) != is_complete
+    reasons = list_reasons(done, pre_existing=True)
+    assert ((Reason.SKIPPED_NEIGHBORS, "") in reasons) != is_complete
     assert done.results[0].has_changes
 
 

@@ -13,9 +13,10 @@ from foretell.kubernetes.helm.chart import Chart, read_chart
 from foretell.kubernetes.helm.client import inspect_helm
 from foretell.kubernetes.helm.render import HelmInputs, HelmRenderer
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.testing.agents import agent_tools
 from tests.support.git import Files, write_files
-from tests.support.kubernetes.gitops import URL, Planner, describe_standing, manifest
+from tests.support.kubernetes.gitops import URL, Planner, join_details, manifest
 
 ROOT = "cluster/root.yaml"
 SOURCE = {"kind": "GitRepository", "name": "flux-system", "namespace": "default"}
@@ -194,7 +195,7 @@ async def test_a_resumed_source_has_unknown_changes(planner: Planner) -> None:
     edits = {ROOT: flux("web", "data") + repository()}
     row = (await planner.commit(files, edits, applicationRows=True)).parts["web"]
     assert row.results[0].has_changes is None
-    assert "Kustomization/default/web is resumed" in row.message
+    assert "Kustomization/default/web" in join_details(row, Reason.RESUMED)
 
 
 @pytest.mark.parametrize("path", ["a", "cluster/a"])
@@ -277,7 +278,7 @@ async def test_a_chart_that_needs_lookup_for_an_upgrade_is_still_planned(planner
     files = {**BASE, "chart/templates/check.yaml": f"{check}{{{{ end }}}}"}
     done = await planner.commit(files, make_template("a", "true"), HelmAgent, chart="chart")
     assert list_added(done) == {"a"}
-    assert "rendered as an install" in describe_standing(done)
+    assert "`lookup`" in join_details(done, Reason.REMARK, pre_existing=True)
 
 
 @pytest.mark.parametrize("helm", ["helm3", "helm4"])

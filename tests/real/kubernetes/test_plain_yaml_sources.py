@@ -2,8 +2,9 @@
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.git import Files
-from tests.support.kubernetes.gitops import CHART, URL, Planner, manifest
+from tests.support.kubernetes.gitops import CHART, URL, Planner, join_details, manifest
 
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
 FLUX = {"cluster/app.yaml": manifest("Kustomization", "app", path="app", sourceRef=SOURCE)}
@@ -33,21 +34,21 @@ async def test_flux_reads_files_as_kustomize_does(planner: Planner) -> None:
     ("files", "edits", "text"),
     [
         (FLUX | APP, {"app/b.yaml": "a: 1\n---#: b\nc: 1"}, "app/b.yaml, line 2"),
-        (ARGO | APP, {"app/b.yaml": "'kind': Pod\n...\n]"}, "Argo CD may still find objects"),
+        (ARGO | APP, {"app/b.yaml": "'kind': Pod\n...\n]"}, "app/b.yaml, line 3"),
         (
             CHART | {"cluster/web.yaml": POST_RENDERED},
             {"charts/web/templates/a.yaml": OBJECT % ("", "a: b, a: b")},
-            "a repeated key",
+            "charts/web, line 6",
         ),
         (
             FLUX | APP,
             {"app/kustomization.yaml": "{resources: [a.yaml], Namespace: b}"},
-            "the key namespace in another case",
+            "namespace",
         ),
         (
             CHART | {"cluster/web.yaml": POST_RENDERED},
             {"charts/web/Chart.yaml": f"{CHART['charts/web/Chart.yaml']}\nDependencies: []"},
-            "the key dependencies in another case",
+            "dependencies",
         ),
     ],
 )
@@ -55,6 +56,6 @@ async def test_an_ambiguous_source_is_unknown(
     planner: Planner, files: Files, edits: Files, text: str
 ) -> None:
     done = await planner.commit(files, edits)
-    assert text in done.message
+    assert text in join_details(done, Reason.ODD_YAML)
     assert not done.failure
     assert None in [result.has_changes for result in done.results]

@@ -13,6 +13,7 @@ from foretell.model.context import DispatchContext, PartRef, Source
 from foretell.model.doubt import describe_doubts
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.support.git import Files, write_files
 
@@ -67,6 +68,32 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
 def describe_standing(done: Done) -> str:
     """Return what a report says under "About this plan"."""
     return "\n".join(describe_doubts(doubt for doubt in done.doubts if doubt.is_standing))
+
+
+def list_reasons(done: Done, *, pre_existing: bool = False) -> list[tuple[Reason, str]]:
+    """Return the sorted reasons and subjects of either the new or the pre-existing diagnostics."""
+    return sorted(
+        (diagnostic.reason, diagnostic.subject)
+        for diagnostic in done.doubts
+        if diagnostic.is_standing == pre_existing
+    )
+
+
+def join_details(
+    done: Done, reason: Reason, subject: str | None = None, *, pre_existing: bool = False
+) -> str:
+    """Return the details of either the new or the pre-existing diagnostics with this reason.
+
+    Args:
+        subject: The title of an object, "" for the target itself, or None for any subject.
+    """
+    return "\n".join(
+        diagnostic.detail
+        for diagnostic in done.doubts
+        if diagnostic.reason is reason
+        and diagnostic.is_standing == pre_existing
+        and subject in (None, diagnostic.subject)
+    )
 
 
 def list_changes(done: Done) -> list[str]:
