@@ -14,6 +14,7 @@ from foretell.errors import AgentRejected
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.digest import Key
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.system.tree import remove_read_only
 from foretell.terraform.local.agent import TerraformAgent
@@ -243,7 +244,9 @@ async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
     plan_json = harness.read_output("show", "-json", "p", cwd=folder)
     converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
-    assert "incomplete: targeted" in str(converted.doubts)
+    (diagnostic,) = converted.doubts
+    assert diagnostic.reason is Reason.INCOMPLETE_PLAN
+    assert "targeted" in diagnostic.detail
 
 
 # Workspaces, backends and files.

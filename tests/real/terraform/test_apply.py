@@ -227,7 +227,9 @@ def test_a_wrapper_that_hides_exit_code_2_does_not_hide_changes(foretell: Forete
     wrapper.chmod(0o700)
     command = "apply infra --bin ./wrapper --expect-plan"
     assert "Nothing was applied" in foretell(f"{command} {EMPTY_HASH}", 1)
-    assert "1 added" in foretell(f"{command} {hash_plan(foretell)}")
+    output = foretell(f"{command} {hash_plan(foretell)}")
+    assert "1 added" in output
+    assert "Running apply" in output
     assert "Running apply" not in foretell(f"{command} {EMPTY_HASH}")
 
 

@@ -1,11 +1,13 @@
 """Discovered stacks are planned as their team would plan them, or are unknown."""
 
+import re
 from pathlib import Path
 
 import pytest
 
 from foretell.cli.app import run
-from tests.support.terraform.stack_plans import Plan, get_message, summarize
+from foretell.reasons import Reason
+from tests.support.terraform.stack_plans import Plan, get_message, join_details, summarize
 from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
 DATABASE = """\
@@ -35,7 +37,9 @@ def test_a_workspace_that_the_code_names_is_planned_and_the_others_are_unknown(
     shop.replace("live/db/main.tf", '"database"', '"orders"')
     targets = plan()
     assert summarize(targets) == {"prod/db": "delete add", "shop/db": "completed None"}
-    assert "Which workspaces does it have, besides prod?" in get_message(targets, "shop/db")
+    details = join_details(targets["shop/db"], Reason.MISSING_SETTING)
+    assert "`terraform.workspace`" in details
+    assert "prod" in details
 
 
 def test_files_for_variables_and_the_backend_survive_a_rename(
@@ -66,7 +70,9 @@ def test_an_input_that_git_ignores_makes_a_stack_unknown(
     shop.write("live/db/code.tf", 'locals { code = filemd5("${path.module}/dist/function.zip") }')
     targets = plan()
     assert summarize(targets) == {"shop/db": "completed None"}
-    assert f"would read live/db/{name.partition('/')[0]}, which" in get_message(targets, "shop/db")
+    ignored_path = f"live/db/{name.partition('/')[0]}"
+    details = join_details(targets["shop/db"], Reason.MISSING_SETTING)
+    assert re.findall(r"live/db/[\w./]*\w", details) == [ignored_path]
 
 
 @pytest.mark.usefixtures("program")
@@ -122,6 +128,7 @@ def test_a_listed_stack_has_to_name_its_workspace_and_files(
 ) -> None:
     repository.write("live/dev/dns/big.tfvars", "")
     repository.replace("live/dev/dns/main.tf", "input = var.environment", "input = tofu.workspace")
-    message = get_message(plan(), "dev/dns")
-    assert "Set `workspace`" in message
-    assert "nothing passes live/dev/dns/big.tfvars" in message
+    details = join_details(plan()["dev/dns"], Reason.MISSING_SETTING)
+    assert "`workspace`" in details
+    assert "live/dev/dns/big.tfvars" in details
+    assert "`varFiles`" in details

@@ -1,13 +1,15 @@
 """Foretell plans what Terraform would in a checkout, and shows what Terraform shows."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
 
 from foretell.cli.app import run
+from foretell.reasons import Reason
 from tests.support.terraform.plan_text import list_missing
-from tests.support.terraform.stack_plans import Plan, get_message, summarize
+from tests.support.terraform.stack_plans import Plan, get_message, join_details, summarize
 from tests.support.terraform.stack_repository import StackRepository
 
 BACKEND = 'terraform {\n  backend "local" { path = "STATES/db.tfstate" }\n}\n'
@@ -119,7 +121,8 @@ def test_a_variable_that_only_the_job_has_makes_a_stack_unknown(
         monkeypatch.setenv(f"TF_VAR_{name}", "canary-Zq81-new")
     targets = plan()
     assert summarize(targets) == {"prod/db": "completed None"}
-    assert "reads TF_VAR_stage from the environment" in get_message(targets, "prod/db")
+    details = join_details(targets["prod/db"], Reason.MISSING_SETTING)
+    assert re.findall(r"TF_VAR_\w+", details) == ["TF_VAR_stage"]
 
 
 @pytest.mark.parametrize(
@@ -148,7 +151,7 @@ def test_options_that_only_the_job_has_make_a_stack_unknown(
     shop.commit()
     write_stack(shop, "")
     monkeypatch.setenv(name, value)
-    assert f"{name} is set here" in get_message(plan(), "prod/db")
+    assert name in join_details(plan()["prod/db"], Reason.MISSING_SETTING)
 
 
 def test_a_new_stack_cannot_take_the_state_of_another_one(
@@ -161,4 +164,4 @@ def test_a_new_stack_cannot_take_the_state_of_another_one(
     shop.write("live/lab/main.tf", (shop.folder / "live/db/main.tf").read_text())
     targets = plan()
     assert summarize(targets) == {"staging/lab": "completed None"}
-    assert "the same state as live/db in prod" in get_message(targets, "staging/lab")
+    assert "live/db in prod" in join_details(targets["staging/lab"], Reason.MISSING_SETTING)

@@ -14,6 +14,8 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
+from foretell.reasons import Reason
+from tests.support.terraform.stack_plans import join_details
 from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 from tests.support.terraform.terragrunt_repository import (
     DNS,
@@ -174,7 +176,7 @@ def test_units_that_are_excluded_or_cannot_be_planned_say_so(units: Units) -> No
     assert messages["dev/invalid"].count("Unsupported attribute") == 1
     assert "dev/dns" not in targets
     assert targets["dev/stacked"]["hasChanges"] is None
-    assert "doesn't plan terragrunt.stack.hcl" in messages["dev/stacked"]
+    assert "terragrunt.stack.hcl" in join_details(targets["dev/stacked"], Reason.UNSUPPORTED)
 
 
 def test_a_plan_does_not_create_the_bucket(units: Units, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -345,7 +347,7 @@ def test_a_variable_that_a_unit_reads_has_to_be_passed(
     monkeypatch.setenv("STAGE", "prod")
     target = units.plan()["dev/staged"]
     assert target["hasChanges"] is None
-    assert "reads STAGE from the environment" in target["message"]
+    assert "STAGE" in join_details(target, Reason.MISSING_SETTING)
 
 
 def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:

@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from foretell.reasons import Reason
+
 NEW_PASSWORD = "canary-Zq81-new"
 Plan = Callable[..., dict[str, Any]]
 
@@ -23,3 +25,13 @@ INVENTORY = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}
 def get_message(targets: dict[str, Any], name: str) -> str:
     message: str = targets[name]["message"]
     return message
+
+
+def join_details(target: dict[str, Any], reason: Reason) -> str:
+    """Return the details of a target's diagnostics with this reason, except pre-existing ones."""
+    return "\n".join(
+        diagnostic["detail"]
+        for agent in target["agents"]
+        for diagnostic in agent["doubts"]
+        if diagnostic["reason"] == reason and not diagnostic["standing"]
+    )
