@@ -27,7 +27,7 @@ def workflow(*keys: str) -> dict[str, str]:
 
 
 async def plan(shop: Shop, files: Files, edits: Files) -> Run:
-    result = await shop.plan_pull_request(shop.propose({**CHART, **files}, edits), "--no-validate")
+    result = await shop.plan({**CHART, **files}, edits)
     assert_absent("canary-Zq81", result.text)
     return result
 

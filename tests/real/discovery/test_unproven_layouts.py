@@ -3,10 +3,9 @@
 import pytest
 import yaml
 
-from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
-from tests.support.git import Files
 from tests.support.kubernetes.gitops import manifest
 
 DEPLOYMENT = """\
@@ -38,14 +37,10 @@ def overlay(name: str, base: str, replicas: int) -> dict[str, str]:
     return {f"deploy/{name}/kustomization.yaml": text}
 
 
-async def plan(shop: Shop, files: Files, edits: Files) -> Run:
-    return await shop.plan_pull_request(shop.propose(files, edits), "--no-validate")
-
-
 async def test_production_is_planned_although_staging_includes_it(shop: Shop) -> None:
     files = BASE | overlay("production", "base", 6) | overlay("staging", "production", 1)
 
-    result = await plan(shop, files, overlay("production", "base", 0))
+    result = await shop.plan(files, overlay("production", "base", 0))
 
     assert result.plans[0]["headline"].endswith("replicas 6 → 0 on production")
 
@@ -58,14 +53,14 @@ async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> N
     }
     edits = {"k8s/vendor/db.yaml": files["k8s/vendor/db.yaml"].replace("2", "0")}
 
-    result = await plan(shop, files, edits)
+    result = await shop.plan(files, edits)
 
     assert [change["name"] for change in result.changes] == ["db"]
     assert [target["assumptions"] for target in result.targets] == [[]]
 
 
 async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
-    result = await plan(shop, CHART, {"chart/values.yaml": "tag: '2'"})
+    result = await shop.plan(CHART, {"chart/values.yaml": "tag: '2'"})
 
     assert result.plans[0]["headline"] == "web 1 → 2 on defaults"
 
@@ -94,7 +89,7 @@ async def test_unused_defaults_add_no_error_or_unknown(
 
 
 async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
-    result = await plan(shop, CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
+    result = await shop.plan(CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
 
     assert result.plans[0]["headline"] == "web can't be rendered on defaults"
 
@@ -114,7 +109,7 @@ policies:
 async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: Shop) -> None:
     edits = {"deploy/base/web.yaml": DEPLOYMENT.replace("web:1", "web:2")}
 
-    result = await plan(shop, TWO_OVERLAYS, edits)
+    result = await shop.plan(TWO_OVERLAYS, edits)
 
     assert [target["environmentName"] for target in result.targets] == ["production", "staging"]
     assert "on its own" not in result.comment
@@ -143,7 +138,7 @@ async def test_the_inventory_can_establish_that_a_base_is_only_a_base(
 ) -> None:
     files = TWO_OVERLAYS | {"inventory.yaml": f"discovery: {{{settings}}}"}
 
-    assert (await plan(shop, files, OVERRIDDEN_EDIT)).risk == "none"
+    assert (await shop.plan(files, OVERRIDDEN_EDIT)).risk == "none"
 
 
 async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> None:
@@ -154,7 +149,7 @@ async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> Non
         "chart/north.yaml": "north: true",
     }
 
-    result = await plan(shop, files, {TEMPLATE: template.replace("false", "true")})
+    result = await shop.plan(files, {TEMPLATE: template.replace("false", "true")})
 
     assert result.plans[0]["headline"] == "web: paused false → true on chart/north.yaml"
 
@@ -163,7 +158,7 @@ async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Sho
     files = CHART | {"chart/values-prod.yaml": "db: {host: b}"}
     edits = {TEMPLATE: CHART[TEMPLATE] + "{{ .Values.db.host | trunc 0 }}"}
 
-    result = await plan(shop, files, edits)
+    result = await shop.plan(files, edits)
 
     assert (result.code, result.risk) == (0, "review")
     assert "no longer renders on its own" in result.comment
@@ -180,7 +175,7 @@ async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: 
         "argo/templates/web.yaml": application.replace("TAG", "{{ .Files.Get `tag` }}"),
     }
 
-    result = await plan(shop, files, {"argo/tag": "2"})
+    result = await shop.plan(files, {"argo/tag": "2"})
 
     assert result.changes
     assert "on its own" not in result.comment
@@ -208,7 +203,7 @@ async def test_a_change_in_staging_does_not_hide_another_in_production(
     files = BASE | overlay("production", "base", 6) | staging
     new_image = {"deploy/base/web.yaml": DEPLOYMENT.replace("web:1", "web:2")}
 
-    result = await plan(shop, files, overlay("production", "base", 0) | new_image)
+    result = await shop.plan(files, overlay("production", "base", 0) | new_image)
 
     assert "+  replicas: 0" in result.comment
 
@@ -221,14 +216,14 @@ async def test_a_base_is_rendered_although_its_kustomization_is_renamed(shop: Sh
         "deploy/base/web.yaml": DEPLOYMENT.replace("replicas: 2", "replicas: 0"),
     }
 
-    assert (await plan(shop, files, edits)).changes
+    assert (await shop.plan(files, edits)).changes
 
 
 async def test_a_resource_that_ci_generates_does_not_block(shop: Shop) -> None:
     files = BASE | overlay("production", "base", 6) | {".gitignore": "generated/"}
     edits = {"deploy/production/kustomization.yaml": "resources: [../base, generated]"}
 
-    result = await plan(shop, files, edits)
+    result = await shop.plan(files, edits)
 
     assert (result.code, result.risk) == (0, "unknown")
 
@@ -253,7 +248,7 @@ async def test_an_overlay_that_a_cluster_includes_is_planned_once(shop: Shop) ->
         "namespace: shop\nresources: [../../deploy/staging]"
     )
 
-    result = await plan(shop, files, overlay("staging", "base", 2))
+    result = await shop.plan(files, overlay("staging", "base", 2))
 
     assert [target["assumptions"] for target in result.targets] == [[]]
 
@@ -266,7 +261,7 @@ async def test_a_base_that_another_base_includes_is_no_target(shop: Shop) -> Non
         **overlay("production", "base/local", 6),
     }
 
-    result = await plan(shop, files, {"deploy/base/main/web.yaml": DEPLOYMENT.replace(":1", ":2")})
+    result = await shop.plan(files, {"deploy/base/main/web.yaml": DEPLOYMENT.replace(":1", ":2")})
 
     assert len(result.targets) == 1
 
@@ -277,6 +272,6 @@ async def test_a_base_is_rendered_although_it_moves(shop: Shop, replicas: str, r
     moved["deploy/live/web.yaml"] = DEPLOYMENT.replace("2", replicas)
     edits = {**dict.fromkeys(BASE), **moved, **overlay("staging", "live", 1)}
 
-    result = await plan(shop, BASE | overlay("staging", "base", 1), edits)
+    result = await shop.plan(BASE | overlay("staging", "base", 1), edits)
 
     assert result.risk == risk, result.comment

@@ -23,10 +23,6 @@ CHART = "charts/web/Chart.yaml"
 RELEASE = "apps/web/release.yaml"
 
 
-async def plan(shop: Shop, files: Files, edits: Files) -> Run:
-    return await shop.plan_pull_request(shop.propose(files, edits))
-
-
 def edit(files: dict[str, str], old: str, new: str) -> dict[str, str]:
     edits = {path: text.replace(old, new) for path, text in files.items() if old in text}
     assert edits
@@ -136,7 +132,7 @@ async def test_without_helm_the_check_fails(
     shop: Shop, monkeypatch, write: Callable[..., Files]
 ) -> None:
     remove_program(monkeypatch, "helm")
-    run = await plan(shop, write({"web": App()}), {"charts/web/templates/new.yaml": "{{ if }}"})
+    run = await shop.plan(write({"web": App()}), {"charts/web/templates/new.yaml": "{{ if }}"})
     assert run.code == 1
     assert "helm can't be downloaded" in run.comment
 
@@ -144,7 +140,7 @@ async def test_without_helm_the_check_fails(
 async def test_without_an_api_server_the_comment_says_so_openly(shop: Shop, monkeypatch) -> None:
     monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
     remove_program(monkeypatch, "kube-apiserver")
-    run = await plan(shop, write_flux({"web": App()}), write_flux({"web": App({"replicas": 3})}))
+    run = await shop.plan(write_flux({"web": App()}), write_flux({"web": App({"replicas": 3})}))
     assert (run.code, run.risk) == (0, "review")
     assert "no API server validated" in run.comment.partition("<details>")[0]
 
@@ -169,7 +165,7 @@ async def test_an_artifact_may_be_built_from_this_repository(
         "overlays/prod/kustomization.yaml": "resources: [../../base]",
         "overlays/staging/kustomization.yaml": f"resources: [../../base]\n{pin}",
     }
-    run = await plan(shop, files, edit(files, "1.0.0", "1.0.1"))
+    run = await shop.plan(files, edit(files, "1.0.0", "1.0.1"))
     assert run.risk == "review", run.comment
     assert ("in case you deploy it that way" not in run.comment) == is_own
 
@@ -187,7 +183,7 @@ async def test_a_patch_release_of_a_chart(
 ) -> None:
     files = write_flux({"web": App()})
     files |= edit(files, "Revision", strategy)
-    run = await plan(shop, files, {CHART: files[CHART].replace("1.0.0", "1.0.1") + addition})
+    run = await shop.plan(files, {CHART: files[CHART].replace("1.0.0", "1.0.1") + addition})
     assert run.risk == risk
     assert ("releases all earlier edits" in run.comment) == (strategy == "ChartVersion")
 
@@ -195,7 +191,7 @@ async def test_a_patch_release_of_a_chart(
 async def test_a_new_version_that_no_object_shows_still_releases_edits(shop: Shop) -> None:
     files = write_flux({"web": App()})
     files |= edit(files, "Revision", "ChartVersion") | edit(files, "-{{ .Chart.Version }}", "")
-    run = await plan(shop, files, {CHART: files[CHART].replace("1.0.0", "1.0.1")})
+    run = await shop.plan(files, {CHART: files[CHART].replace("1.0.0", "1.0.1")})
     assert (run.risk, read_headline(run)) == ("review", "web changes")
 
 
@@ -209,7 +205,7 @@ async def test_a_version_label_that_is_still_selected(shop: Shop, selected: str,
         "metadata: {name: web, namespace: default}\n"
         f"spec: {{subsets: [{{name: stable, labels: {{version: {selected}}}}}]}}"
     )
-    assert (await plan(shop, files, edits)).risk == risk
+    assert (await shop.plan(files, edits)).risk == risk
 
 
 @pytest.mark.parametrize(
@@ -219,7 +215,7 @@ async def test_a_version_label_that_is_still_selected(shop: Shop, selected: str,
 async def test_a_marker_for_image_automation(shop: Shop, old: str, new: str, risk: str) -> None:
     files = make_cluster("prod", "web")
     files["web/web.yaml"] = make_deployment('1.0.0 # {"$imagepolicy": "flux:stable"}') + "# Hello"
-    run = await plan(shop, files, edit(files, old, new))
+    run = await shop.plan(files, edit(files, old, new))
     assert (run.risk, "marker changes" in run.comment) == (risk, risk == "review")
 
 
@@ -229,7 +225,7 @@ async def test_a_marker_for_image_automation(shop: Shop, old: str, new: str, ris
 async def test_different_old_versions(shop: Shop) -> None:
     files = make_cluster("dev", "dev/web") | make_cluster("prod", "prod/web")
     old = {"dev/web/a.yaml": make_deployment("2.0.0"), "prod/web/a.yaml": make_deployment("1.4.0")}
-    run = await plan(shop, files | old, dict.fromkeys(old, make_deployment("2.0.1")))
+    run = await shop.plan(files | old, dict.fromkeys(old, make_deployment("2.0.1")))
     assert read_headline(run) == "web goes to 2.0.1 on dev and prod"
 
 
@@ -237,13 +233,13 @@ async def test_another_image_with_the_same_versions_is_other_news(shop: Shop) ->
     files, web = make_cluster("dev", "dev/web"), make_deployment("1.0.0")
     files |= make_cluster("prod", "prod/web")
     files |= {"dev/web/a.yaml": web, "prod/web/a.yaml": web.replace("/web:", "/proxy:")}
-    run = await plan(shop, files, edit(files, "1.0.0", "1.0.1"))
+    run = await shop.plan(files, edit(files, "1.0.0", "1.0.1"))
     assert read_headline(run) == "web 1.0.0 → 1.0.1 on dev, with other changes also on prod"
 
 
 async def test_a_major_image_outranks_the_patch_of_its_chart(shop: Shop) -> None:
     new = write_flux({"web": App({"replicas": 2, "tag": "2.0.0"}, "1.0.1")})
-    run = await plan(shop, write_flux({"web": App()}), new)
+    run = await shop.plan(write_flux({"web": App()}), new)
     assert read_headline(run) == "web: app 1.0.0 → 2.0.0, with other changes"
 
 
@@ -266,7 +262,7 @@ spec: {instances: 3}
 async def test_a_database_outranks_an_image(shop: Shop, database: str, headline: str) -> None:
     files = make_cluster("staging", "web") | make_cluster("prod", "db")
     files |= {"web/web.yaml": make_deployment("1.0.0"), "db/db.yaml": DATABASE}
-    run = await plan(shop, files, edit(files, "1.0.0", "1.0.1") | {"db/db.yaml": database})
+    run = await shop.plan(files, edit(files, "1.0.0", "1.0.1") | {"db/db.yaml": database})
     assert read_headline(run) == headline
 
 
@@ -274,9 +270,7 @@ async def test_a_database_outranks_an_image(shop: Shop, database: str, headline:
 async def test_a_removal_is_told_beside_other_news(shop: Shop, is_repaired: bool) -> None:
     files, broken = write_flux({"web": App(), "api": App()}), "charts/web/templates/new.yaml"
     before, after = ("{{ if }}", "") if is_repaired else ("", "{{ if }}")
-    run = await plan(
-        shop, files | {broken: before}, {broken: after, "clusters/prod/api.yaml": None}
-    )
+    run = await shop.plan(files | {broken: before}, {broken: after, "clusters/prod/api.yaml": None})
     expected = "Foretell: api is removed, with other changes" if is_repaired else "**Removed**: api"
     assert expected in run.comment
 
@@ -296,7 +290,7 @@ async def test_a_secret_that_is_rotated_beside_a_typo(
 ) -> None:
     old = write({"web": App({"licence": "canary-first-2291", "mode": "fast"}, files=LICENSED)})
     new = write({"web": App({"licence": "canary-second-7714", "mode": "fsat"}, files=LICENSED)})
-    run = await plan(shop, old, new)
+    run = await shop.plan(old, new)
     assert "fsat" in run.text
     assert "canary" not in run.text
 
@@ -304,7 +298,7 @@ async def test_a_secret_that_is_rotated_beside_a_typo(
 async def test_a_changed_input_has_a_path_in_place_of_context(shop: Shop) -> None:
     values = {"db": {"licence": "canary-first-2291", "size": "small"}}
     files = write_argo_cd({"web": App(values, files={"templates/new.yaml": "{{ if }}"})})
-    run = await plan(shop, files, edit(files, "small", "large"))
+    run = await shop.plan(files, edit(files, "small", "large"))
     assert "(changed input) · db @@\n-  size: small\n+  size: large" in run.comment
     assert "canary" not in run.text
 
@@ -313,7 +307,7 @@ async def test_a_required_secret_that_is_nested_wrongly(shop: Shop) -> None:
     files = edit(LICENSED, ".Values.licence", 'required "no licence" .Values.licence')
     old = App({"licence": "canary-first-2291", "mode": "fast"}, files=files)
     new = App({"web": {"licence": "canary-second-7714"}, "mode": "fast"}, files=files)
-    run = await plan(shop, write_flux({"web": old}), write_flux({"web": new}))
+    run = await shop.plan(write_flux({"web": old}), write_flux({"web": new}))
     assert "no licence" in run.comment
     assert "canary" not in run.text
 
@@ -327,7 +321,7 @@ async def test_the_values_of_a_chart_that_cannot_be_pulled(shop: Shop, licence: 
         source = {"repoURL": "https://charts.invalid", "chart": "web", "targetRevision": "1.0.0"}
         return make_application({**source, "helm": {"values": values}})
 
-    run = await plan(shop, write("canary-Xk92Lq7Zr4Tw", "0a1b"), write(licence, "2c3d"))
+    run = await shop.plan(write("canary-Xk92Lq7Zr4Tw", "0a1b"), write(licence, "2c3d"))
     assert "2c3d2c3d" in run.comment
     assert "canary" not in run.comment
 
@@ -342,7 +336,7 @@ async def test_a_failing_patch_for_a_secret(shop: Shop, is_inline: bool) -> None
     patch = {"patch": operations} if is_inline else {"path": "patch.yaml"}
     patches = json.dumps([{"target": {"kind": "Secret"}, **patch}])
     edits = edit(files, "yaml]", f"yaml]\npatches: {patches}") | {"prod/patch.yaml": operations}
-    run = await plan(shop, files, edits)
+    run = await shop.plan(files, edits)
     assert run.code == 1
     assert "canary" not in run.text
 
@@ -358,7 +352,7 @@ def make_application(source: object) -> dict[str, str]:
 
 async def test_a_path_in_a_submodule_is_unknown(shop: Shop) -> None:
     files = make_application({"repoURL": URL, "path": "vendor/one"}) | {"vendor": SUBMODULE}
-    run = await plan(shop, files, edit(files, "vendor/one", "vendor/two"))
+    run = await shop.plan(files, edit(files, "vendor/one", "vendor/two"))
     assert (run.code, run.risk) == (0, "unknown")
     assert "vendor/two is in a submodule" in run.comment
 
@@ -372,7 +366,7 @@ async def test_only_flux_builds_an_empty_kustomization(
     files = make_application({"repoURL": URL, "path": "web"})
     files = make_cluster("prod", "web") if has_flux else files
     files |= {"web/kustomization.yaml": "resources: [a.yaml]", "web/a.yaml": make_deployment("1")}
-    run = await plan(shop, files, edit(files, "[a.yaml]", resources))
+    run = await shop.plan(files, edit(files, "[a.yaml]", resources))
     assert (run.code, "kustomization.yaml is empty" in run.comment) == (code, bool(code))
 
 
@@ -380,6 +374,6 @@ async def test_a_chart_that_needs_an_api_in_both_versions_is_unknown(shop: Shop)
     check = '{{ if not (.Capabilities.APIVersions.Has "a.io/v1") }}{{ fail "need a.io" }}{{ end }}'
     old = write_argo_cd({"web": App(version="3.0.0", files={"templates/b.yaml": check})})
     moved = {"templates/b.yaml": "", "templates/c.yaml": check}
-    run = await plan(shop, old, write_argo_cd({"web": App(version="3.1.0", files=moved)}))
+    run = await shop.plan(old, write_argo_cd({"web": App(version="3.1.0", files=moved)}))
     assert (run.code, run.risk) == (0, "unknown")
     assert "apiVersions" in run.comment

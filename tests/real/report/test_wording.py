@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
@@ -26,14 +26,10 @@ spec:
 """
 
 
-async def plan(shop: Shop, files: Files, edits: Files) -> Run:
-    return await shop.plan_pull_request(shop.propose(files, edits), "--no-validate")
-
-
 async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) -> None:
     files = WEB | {"argocd/web.yaml": APPLICATION}
 
-    result = await plan(shop, files, {"apps/web/namespace.yaml": manifest("Namespace", "web")})
+    result = await shop.plan(files, {"apps/web/namespace.yaml": manifest("Namespace", "web")})
 
     assert result.plans[0]["headline"] == "web changes"
 
@@ -53,7 +49,7 @@ async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) 
 async def test_objects_that_stay_are_not_also_deleted(
     shop: Shop, files: Files, edits: Files
 ) -> None:
-    result = await plan(shop, {**WEB, "argocd/web.yaml": APPLICATION, **files}, edits)
+    result = await shop.plan({**WEB, "argocd/web.yaml": APPLICATION, **files}, edits)
 
     assert "Stays" in result.comment
     assert "everything is deleted" not in result.text
@@ -63,7 +59,7 @@ async def test_a_flux_instance_names_no_missing_repository(shop: Shop) -> None:
     path = "clusters/prod/flux.yaml"
     instance = FLUX_INSTANCE % URL
 
-    result = await plan(shop, {path: instance}, {path: instance.replace("2.6", "2.7")})
+    result = await shop.plan({path: instance}, {path: instance.replace("2.6", "2.7")})
 
     assert "None" not in result.comment
 
@@ -80,7 +76,7 @@ async def test_a_flux_instance_names_no_missing_repository(shop: Shop) -> None:
 async def test_values_that_differ_only_at_the_end_look_different(shop: Shop, line: str) -> None:
     old, new = (DEPLOYMENT.replace('image: "web:1"', f"{line}{digit}") for digit in "12")
 
-    result = await plan(shop, {"k8s/web.yaml": old}, {"k8s/web.yaml": new})
+    result = await shop.plan({"k8s/web.yaml": old}, {"k8s/web.yaml": new})
 
     assert result.changes
     assert not re.search(r"(\S+) → \1(?!\S)", result.comment), result.comment
@@ -93,7 +89,7 @@ KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration
 async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: str) -> None:
     files = {"k8s/web.yaml": DEPLOYMENT, "k8s/kustomization.yaml": "resources: [web.yaml]"}
 
-    result = await plan(shop, files | {path: KUBELET}, {path: KUBELET.replace("110", "250")})
+    result = await shop.plan(files | {path: KUBELET}, {path: KUBELET.replace("110", "250")})
 
     assert result.risk == "review"
     assert "Not covered" not in result.comment

@@ -75,6 +75,10 @@ class Shop:
         self.monkeypatch.chdir(branches.folder)
         return branches
 
+    async def plan(self, files: Files, edits: Files, *options: str) -> Run:
+        """Make a repository with `files`, and plan a pull request with `edits`."""
+        return await self.plan_pull_request(self.propose(files, edits), *options)
+
     async def plan_on_laptop(self, *options: str) -> Run:
         return await self._plan("--base", "main", "--head", "HEAD", *options)
 
