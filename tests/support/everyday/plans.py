@@ -9,6 +9,9 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
+from foretell.model.commit import Coverage
+from foretell.model.doubt import Doubt
+from foretell.reasons import Reason
 from tests.support.everyday.routes import URL
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
@@ -19,6 +22,24 @@ from tests.support.forges.ci_jobs import (
 )
 from tests.support.git import Files
 from tests.support.services.github import serve_github
+
+
+def list_diagnostics(*targets: Any) -> list[Doubt]:
+    """Return the diagnostics of targets from a JSON report, including pre-existing ones."""
+    agents = (agent for target in targets for agent in target["agents"])
+    return [
+        Doubt(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["standing"])
+        for agent in agents
+        for entry in agent["doubts"]
+    ]
+
+
+def get_diagnostic(reason: Reason, *targets: Any) -> Doubt:
+    """Return the only distinct diagnostic with this reason in targets from a JSON report."""
+    diagnostics = list_diagnostics(*targets)
+    matches = {diagnostic for diagnostic in diagnostics if diagnostic.reason is reason}
+    assert len(matches) == 1, diagnostics
+    return matches.pop()
 
 
 @dataclass(frozen=True)
@@ -49,6 +70,25 @@ class Run:
         return [finding for target in self.targets for finding in target["findings"]]
 
     @property
+    def diagnostics(self) -> list[Doubt]:
+        return list_diagnostics(*self.targets)
+
+    @property
+    def reasons(self) -> set[Reason]:
+        """The reasons of all diagnostics, including pre-existing ones."""
+        return {diagnostic.reason for diagnostic in self.diagnostics}
+
+    @property
+    def changed_files(self) -> dict[str, Any]:
+        """The entries of `changedFiles`, by path."""
+        return {file["path"]: file for plan in self.plans for file in plan["changedFiles"]}
+
+    @property
+    def uncovered_paths(self) -> list[str]:
+        files = self.changed_files.values()
+        return [file["path"] for file in files if file["coverage"] == Coverage.NOT_COVERED]
+
+    @property
     def messages(self) -> str:
         return "\n".join(target["message"] or "" for target in self.targets)
 
@@ -56,6 +96,10 @@ class Run:
     def text(self) -> str:
         """All that it has printed or posted."""
         return json.dumps(self.plans) + self.log + self.comment
+
+    def get_diagnostic(self, reason: Reason) -> Doubt:
+        """Return the only distinct diagnostic with this reason."""
+        return get_diagnostic(reason, *self.targets)
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from foretell.model.doubt import is_unknown
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, TEMPLATE, App, Apps
@@ -164,7 +166,10 @@ def summarize(run: Run) -> Answer:
     }
     findings = {f"{finding['severity']} {finding['check']}" for finding in run.findings}
     is_open = any(target["hasChanges"] is None for target in run.targets)
-    has_doubt = is_open or "unknown" in run.messages
+    # A new render error is a known outcome, which the risk covers.
+    has_doubt = is_open or is_unknown(
+        diagnostic for diagnostic in run.diagnostics if diagnostic.reason is not Reason.NEW_ERROR
+    )
     return Answer(run.risk, ", ".join(sorted(changes)), ", ".join(sorted(findings)), has_doubt)
 
 
