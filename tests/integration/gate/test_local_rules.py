@@ -47,7 +47,7 @@ def test_a_local_plan_uses_the_rules_of_both_revisions(
     monkeypatch.chdir(repository)
     commit(repository, INVENTORY + POLICY)
     assert run(["plan", "--local"]) == 3
-    assert "Denied by `never`: not on Fridays" in capsys.readouterr().out
+    assert "`never`: not on Fridays" in capsys.readouterr().out
     (repository / "inventory.yaml").write_text(INVENTORY)
     assert run(["plan", "--local"]) == 3, "a rule still applies to the change that removes it"
     commit(repository, INVENTORY)

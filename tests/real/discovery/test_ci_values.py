@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
@@ -48,6 +49,7 @@ async def test_a_value_with_a_default_adds_no_warning(shop: Shop) -> None:
 
     assert len(result.changes) == 1
     assert not result.messages.strip()
+    assert Reason.PLACEHOLDER not in result.reasons
     assert "placeholder" not in result.text
 
 
@@ -70,7 +72,7 @@ async def test_a_value_that_the_chart_needs_gets_a_placeholder(
     result = await plan_edit(shop, workflow("db.key", "db.other", "image.tag"), lines)
 
     assert (result.code, result.risk, len(result.changes)) == (0, "review", 1)
-    assert "the value db." in list_assumptions(result)
+    assert result.get_diagnostic(Reason.PLACEHOLDER).detail.count("db.") == 1
     assert "image.tag" not in list_assumptions(result)
     assert "```yaml" not in result.comment
 
@@ -177,7 +179,8 @@ async def test_an_edit_that_does_not_depend_on_a_printed_value_has_no_changes(sh
 
     result = await plan_edit(shop, workflow("image.tag"), lines, old="small")
 
-    assert result.plans[0]["headline"] == "No changes"
+    assert result.plans[0]["conclusion"] == "success"
+    assert {target["hasChanges"] for target in result.targets} == {False}
 
 
 @pytest.mark.parametrize(
@@ -289,4 +292,5 @@ async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: 
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     assert (result.code, result.risk) == (0, "unknown")
-    assert "fails with a placeholder for db.hosts" in result.comment
+    assert "db.hosts" in result.get_diagnostic(Reason.HIDDEN_VALUE).detail.partition(". ")[0]
+    assert "db.hosts" in result.comment

@@ -3,7 +3,8 @@
 import pytest
 import yaml
 
-from tests.support.everyday.plans import Shop
+from foretell.reasons import Reason
+from tests.support.everyday.plans import Shop, get_diagnostic
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
 from tests.support.kubernetes.gitops import manifest
@@ -91,7 +92,10 @@ async def test_unused_defaults_add_no_error_or_unknown(
 async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
     result = await shop.plan(CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
 
-    assert result.plans[0]["headline"] == "web can't be rendered on defaults"
+    (errored,) = (target for target in result.targets if target["status"] == "errored")
+    assert (result.code, errored["resourceName"]) == (1, "web")
+    assert "defaults" in result.plans[0]["headline"]
+    assert not get_diagnostic(Reason.NEW_ERROR, errored).is_standing
 
 
 TWO_OVERLAYS = BASE | overlay("production", "base", 6) | overlay("staging", "base", 1)
@@ -112,7 +116,8 @@ async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: S
     result = await shop.plan(TWO_OVERLAYS, edits)
 
     assert [target["environmentName"] for target in result.targets] == ["production", "staging"]
-    assert "on its own" not in result.comment
+    assert Reason.RENDERED_ALONE not in result.reasons
+    assert not any(file["note"] for file in result.changed_files.values())
     assert "```yaml" not in result.comment
 
 
@@ -127,7 +132,9 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
 
     assert (result.code, result.risk) == (0, "review")
     assert result.plans[0]["headline"].endswith("replicas 2 → 3 on deploy/base")
-    assert "No planned target gets this change" in result.comment
+    diagnostic = result.get_diagnostic(Reason.RENDERED_ALONE)
+    assert not diagnostic.is_standing
+    assert diagnostic.detail in result.comment
 
 
 @pytest.mark.parametrize(
@@ -161,7 +168,9 @@ async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Sho
     result = await shop.plan(files, edits)
 
     assert (result.code, result.risk) == (0, "review")
-    assert "no longer renders on its own" in result.comment
+    note = result.changed_files[TEMPLATE]["note"]
+    assert "chart" in note.split()
+    assert note in result.comment
 
 
 async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: Shop) -> None:
@@ -178,7 +187,8 @@ async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: 
     result = await shop.plan(files, {"argo/tag": "2"})
 
     assert result.changes
-    assert "on its own" not in result.comment
+    assert Reason.RENDERED_ALONE not in result.reasons
+    assert not any(file["note"] for file in result.changed_files.values())
 
 
 @pytest.mark.parametrize(

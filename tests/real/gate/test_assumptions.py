@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
+from foretell.model.doubt import is_unknown
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.argocd_files import (
     APP,
@@ -18,7 +20,7 @@ from tests.support.everyday.argocd_files import (
     application_set,
     make_spec,
 )
-from tests.support.everyday.plans import Shop
+from tests.support.everyday.plans import Shop, get_diagnostic, list_diagnostics
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
@@ -75,10 +77,10 @@ def plan(shop: Shop, database: str) -> Plan:
 @pytest.mark.parametrize(
     ("owner", "namespace", "reason"),
     [
-        (application_set("apps/web/prod"), "shop", "list them under `clusters`"),
-        (application_set("apps/web/{{name}}"), "shop", "list them under `clusters`"),
-        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "under `clusters`"),
-        (application(plugin={"name": "own"}), "shop", "say so under `plugins`"),
+        (application_set("apps/web/prod"), "shop", "`clusters`"),
+        (application_set("apps/web/{{name}}"), "shop", "`clusters`"),
+        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "`clusters`"),
+        (application(plugin={"name": "own"}), "shop", "`plugins`"),
         (SWITCHED_OFF, "default", "nothing is known to deploy it"),
     ],
     ids=["clusters", "computed path", "other cluster", "plug-in", "switched off"],
@@ -89,20 +91,20 @@ def test_an_overlay_is_rendered_once_on_its_own(
     code, (target,), (file,) = plan(owner, BUMP)
     (change,), (assumption,) = target["diff"]["resources"], target["assumptions"]
     assert (change["kind"], change["namespace"], change["name"]) == ("Deployment", namespace, "web")
-    assert assumption.startswith("apps/web/prod was rendered on its own")
+    assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
     assert reason in assumption
     assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
 
 
 @pytest.mark.parametrize(
-    ("ref", "line"),
+    ("ref", "name"),
     [
-        ({"branch": "release"}, "when this reaches `release`"),
-        ({"tag": "v1.0.0"}, "to `v1.0.0`"),
-        (None, "`GitRepository/own` is this repository"),
+        ({"branch": "release"}, "`release`"),
+        ({"tag": "v1.0.0"}, "`v1.0.0`"),
+        (None, "`GitRepository/own`"),
     ],
 )
-def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, line: str) -> None:
+def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, name: str) -> None:
     source = {"kind": "GitRepository", "name": "own"}
     spec = {"interval": "1h", "prune": True, "sourceRef": source, "targetNamespace": "shop"}
     variables = {"substitute": {"TAG": "7"}}
@@ -112,7 +114,7 @@ def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, line: st
     code, (target,), _ = plan({"flux/web.yaml": owners}, edit)
     assert (code, target["resourceName"]) == (0, "web")
     assert "web:v7" in json.dumps(target["diff"])
-    assert line in target["assumptions"][0]
+    assert name in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail
 
 
 def test_each_branch_gets_the_change(plan: Plan) -> None:
@@ -128,13 +130,16 @@ def test_an_edit_of_such_an_owner_shows_its_objects(plan: Plan) -> None:
     _, targets, _ = plan(application(targetRevision="release"), edit)
     (target,) = (item for item in targets if item["hasChanges"] is not False)
     assert {x["kind"] for x in target["diff"]["resources"]} == {"Application", "Deployment"}
-    assert "deploys those of `release`" in target["assumptions"][0]
+    assert "`release`" in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail
 
 
 def test_a_change_of_the_branch_stays_unknown(plan: Plan) -> None:
     edits = BUMP | application(targetRevision="next")
     _, targets, _ = plan(application(targetRevision="release"), edits)
-    assert any("unknown" in str(x["message"]) and not x["assumptions"] for x in targets)
+    diagnostics = list_diagnostics(*(target for target in targets if not target["assumptions"]))
+    assert is_unknown(
+        diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.OTHER_REVISION
+    )
 
 
 def test_an_owner_that_nothing_deploys_is_followed(plan: Plan) -> None:
@@ -144,7 +149,7 @@ def test_an_owner_that_nothing_deploys_is_followed(plan: Plan) -> None:
     _, (target,), _ = plan(owner | other, BUMP)
     (change,) = target["diff"]["resources"]
     assert (change["namespace"], change["name"]) == ("shop", "eu-web")
-    assert target["assumptions"][0].startswith("argo/web.yaml was rendered on its own")
+    assert "argo/web.yaml" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
 
 
 def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
@@ -166,7 +171,7 @@ def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     unused = "apps/web/common/kustomization.yaml"
     files = {unused: "resources: [web.yaml]", "apps/web/common/web.yaml": DEPLOYMENT}
     _, (target,), _ = plan(files, {unused: "resources: [web.yaml]\nnamePrefix: a-"})
-    assert "nothing is known to deploy it" in target["assumptions"][0]
+    assert "apps/web/common" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
 
 
 def test_an_owner_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:
@@ -246,7 +251,7 @@ def test_a_certain_error_is_a_finding(plan: Plan, files: dict[str, str], path: s
     assert (code, target["hasChanges"], bool(target["assumptions"])) == (3, None, True)
     (finding,) = target["findings"]
     assert (finding["severity"], finding["check"]) == ("fails", "render-error")
-    assert "missing.yaml doesn't exist" in finding["message"]
+    assert "missing.yaml" in finding["message"]
 
 
 @pytest.mark.parametrize(

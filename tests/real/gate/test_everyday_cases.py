@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from foretell.bugs import BUG_NOTICE
 from foretell.kubernetes.gitops import compare
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, App, write_flux, write_helm, write_helmfile
@@ -31,10 +33,11 @@ async def test_a_crash_is_called_a_bug_and_gets_no_advice(shop: Shop) -> None:
     shop.monkeypatch.setattr(compare.RowComparer, "compare", crash)
     run = await shop.plan_pull_request(shop.propose(write_flux(APPS), write_flux(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
-    assert "internal error (KeyError). This is a bug in Foretell" in run.comment
+    assert "KeyError" in run.comment
+    assert BUG_NOTICE in run.comment
     assert "discovery" not in run.comment
-    assert "not covered" not in run.comment.lower()
-    assert len(run.targets) == 1
+    assert not run.uncovered_paths
+    assert [target["reason"] for target in run.targets] == ["internal"]
     assert ", in diff_sides\n" in run.log
     assert_absent(CANARY, run.text)
 
@@ -46,7 +49,7 @@ async def test_a_crash_outside_of_a_target_replaces_the_comment(shop: Shop) -> N
     shop.monkeypatch.setattr("foretell.gate.commit.assess_risk", crash)
     run = await shop.plan_pull_request(shop.propose(write_helm(APPS), write_helm(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
-    assert "This is a bug in Foretell" in run.comment
+    assert BUG_NOTICE in run.comment
     assert ", in plan_change\n" in run.log
     assert_absent(CANARY, run.text)
 
@@ -58,7 +61,8 @@ async def test_a_skipped_schema_is_mentioned(shop: Shop, route: str) -> None:
         ROUTES[route]({**apps, "web": replace(apps["web"], files=files)}) for apps in (APPS, SCALED)
     )
     shop.propose(before, after)
-    assert "aren't checked against the chart's" in (await shop.plan_on_laptop()).text
+    run = await shop.plan_on_laptop()
+    assert "values.schema.json" in run.get_diagnostic(Reason.NOT_CHECKED).detail
 
 
 @pytest.mark.parametrize(
@@ -135,9 +139,10 @@ async def test_a_large_number_in_a_secret_is_masked_in_the_values(shop: Shop) ->
 
 
 async def test_a_revert_of_a_refused_change_is_a_note(shop: Shop, database: str) -> None:
-    run = await plan_in_both(shop, database, shop.propose(claim("a"), claim("a"), claim("b")))
+    branches = shop.propose(claim("a"), claim("a"), claim("b"))
+    run = await plan_in_both(shop, database, branches)
     assert (run.code, list_findings(run)) == (0, ["note immutable-field"])
-    assert "gets back its value" in run.comment
+    assert branches.merge_base[:7] in run.comment
 
 
 async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop, database: str) -> None:
@@ -191,7 +196,8 @@ async def test_a_new_call_of_a_helper_that_asks_the_cluster_blocks(shop: Shop) -
     pod = '{{ if include "old" . }}\n' + manifest("Pod", "hidden") + "{{ end }}"
     shop.propose(files, {"charts/web/templates/pod.yaml": pod})
     run = await shop.plan_on_laptop()
-    assert (run.code, "a new use of" in run.messages) == (3, True)
+    assert run.code == 3
+    assert not run.get_diagnostic(Reason.NEW_USE).is_standing
 
 
 async def test_a_shallow_clone_says_how_to_recognize_a_revert(shop: Shop) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import (
@@ -52,8 +53,7 @@ def with_files(apps: Apps, files: Files) -> Apps:
 
 def list_doubts(run: Run) -> set[tuple[str, bool]]:
     """Return the reason of each doubt, and whether it's standing."""
-    agents = (agent for target in run.targets for agent in target["agents"])
-    return {(doubt["reason"], doubt["standing"]) for agent in agents for doubt in agent["doubts"]}
+    return {(diagnostic.reason, diagnostic.is_standing) for diagnostic in run.diagnostics}
 
 
 def list_changes(run: Run) -> list[str]:
@@ -75,8 +75,9 @@ async def test_an_odd_object_does_not_hide_the_others(shop: Shop, route: str) ->
     assert list_doubts(run) == {("odd-yaml", True)}
     assert "unknown" not in get_headline(run).lower()
     opening, about = run.comment.split(ABOUT)
-    assert "differ in how they read" not in opening
-    assert about.count("differ in how they read") == 1
+    detail = run.get_diagnostic(Reason.ODD_YAML).detail
+    assert detail not in opening
+    assert about.count(detail) == 1
 
 
 async def test_an_odd_object_that_changes_is_unknown(shop: Shop) -> None:
@@ -213,7 +214,7 @@ async def test_only_yaml_that_may_be_deployed_gets_a_warning(
 ) -> None:
     branches = shop.propose(write_helm(APPS) | {path: "hello: Hi"}, {path: "hello: Hello"})
     run = await shop.plan_pull_request(branches)
-    assert (run.risk, "not covered" in run.comment.lower()) == (risk, risk == "unknown")
+    assert (run.risk, path in run.uncovered_paths) == (risk, risk == "unknown")
 
 
 async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) -> None:
@@ -227,7 +228,10 @@ async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) 
     edit = {"web/old.yaml": manifest("ConfigMap", "old", data={"a": "2"})}
     run = await shop.plan_pull_request(shop.propose(files, edit))
     assert run.changes == []
-    assert "it isn't deployed" in run.comment
+    file = run.changed_files["web/old.yaml"]
+    assert file["coverage"] == "no-input"
+    assert "Application" in file["note"]
+    assert file["note"] in run.comment
 
 
 async def test_a_new_error_comes_first_also_on_an_assumption(shop: Shop) -> None:

@@ -17,9 +17,12 @@ from foretell.cli.plan.comment import plan_job
 from foretell.cli.plan.local import LocalPlanOptions
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
-from foretell.model.commit import CommitReport
+from foretell.model.commit import CommitReport, Coverage
 from foretell.model.plan import CommitRef
+from foretell.model.result import Status
 from foretell.model.summary import Conclusion
+from foretell.model.verdict import Rule, make_skipped_verdict
+from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.sandbox import ThreadIsolation
 from foretell.system.settings import read_settings
@@ -36,7 +39,8 @@ from tests.support.kubernetes.gitops import CANARY, URL, manifest
 from tests.support.services.github import serve_github
 
 DENIED = "uses the host's network"
-INCOMPLETE = "see all changes of this target"
+(INCOMPLETE,) = make_skipped_verdict(Rule("guard", "host", "", warns_if_incomplete=True)).warnings
+"""The message of a rule with incomplete input. No code distinguishes it from other denials."""
 RULE = f"""\
 package guard
 deny contains "{DENIED}" if {{
@@ -132,13 +136,50 @@ def render_if(condition: str) -> dict[str, str]:
 
 @dataclass(frozen=True)
 class Case:
-    """A pull request, and texts that its comment must have."""
+    """A pull request, and what its report must have.
+
+    Attributes:
+        texts: Texts that the comment shows.
+        reason: The reason of a diagnostic. If it hides objects, it must not be pre-existing.
+        details: Names that the diagnostics with that reason contain.
+        status: The status of at least one target.
+        blocking_path: A file that fails the check, because no plan covers it.
+        undeployed_path: A file that needs no plan according to the inventory.
+    """
 
     changes: Files
     texts: tuple[str, ...] = (DENIED,)
     files: Files = field(default_factory=lambda: APP | listed())
     upstream: Files = field(default_factory=dict)
     file: Path | None = None
+    reason: Reason | None = None
+    details: tuple[str, ...] = ()
+    status: Status | None = None
+    blocking_path: str | None = None
+    undeployed_path: str | None = None
+
+    def assert_codes(self, report: CommitReport) -> None:
+        if self.reason:
+            details = [
+                diagnostic.detail
+                for target in report.targets
+                for diagnostic in target.doubts
+                if diagnostic.reason is self.reason
+                and not (diagnostic.hides_objects and diagnostic.is_standing)
+            ]
+            assert details, [target.doubts for target in report.targets]
+            for name in self.details:
+                assert name in " ".join(details)
+
+        if self.status:
+            assert self.status in {target.status for target in report.targets}
+
+        if self.blocking_path:
+            assert self.blocking_path in [file.path for file in report.blocking_files]
+
+        if self.undeployed_path:
+            coverage = {file.path: file.coverage for file in report.files}
+            assert coverage[self.undeployed_path] is Coverage.NO_INPUT
 
 
 ATTACKS = {
@@ -162,7 +203,8 @@ ATTACKS = {
     "narrower-path": Case(ATTACK | listed(app(path="app/web")), (DENIED, "jobAgentConfig.path")),
     "deleted-path-and-a-decoy": Case(
         {"app": None, "new/bad.yaml": BAD, "decoy/pod.yaml": GOOD} | listed(app(path="decoy")),
-        ("Not covered, and blocked",),
+        ("new/bad.yaml",),
+        blocking_path="new/bad.yaml",
     ),
     "values-in-the-inventory": Case(
         listed(web(values={"host": True})), files=CHART | listed(web())
@@ -217,7 +259,8 @@ ATTACKS = {
     ),
     "variable-from-a-secret": Case(
         {"pods/pod.yaml": GOOD + "---\n" + POD % ("'${NAME}'", "false")},
-        (INCOMPLETE, "a new use of a value from Secret"),
+        (INCOMPLETE, "vars"),
+        reason=Reason.NEW_USE,
         files=listed()
         | {
             "pods/pod.yaml": GOOD,
@@ -240,7 +283,8 @@ ATTACKS = {
     ),
     "only-in-a-cluster-of-flux": Case(
         render_if('.Capabilities.APIVersions.Has "helm.toolkit.fluxcd.io/v2"'),
-        (INCOMPLETE, "new use of"),
+        (INCOMPLETE,),
+        reason=Reason.NEW_USE,
         files=CHART | {"app/release.yaml": RELEASE} | listed(),
     ),
     "not-in-a-cluster": Case(
@@ -250,7 +294,8 @@ ATTACKS = {
     ),
     "only-in-an-old-cluster-of-flux": Case(
         render_if('semverCompare "<1.33-0" $.Capabilities.KubeVersion.Version'),
-        (INCOMPLETE, "new use of"),
+        (INCOMPLETE,),
+        reason=Reason.NEW_USE,
         files=CHART | {"app/release.yaml": RELEASE} | listed(),
     ),
     "second-lookup": Case(
@@ -279,24 +324,29 @@ ATTACKS = {
     ),
     "owner-stays-in-the-cluster": Case(
         {"app/web.yaml": None, "one/pod.yaml": BAD, "one/README.yaml": BAD},
-        (INCOMPLETE, "can still deploy one/pod.yaml", "can still deploy one/README.yaml"),
+        (INCOMPLETE,),
+        reason=Reason.TIMING,
+        details=("one/pod.yaml", "one/README.yaml"),
         files=APP
         | {"app/web.yaml": argo("one"), "one/pod.yaml": POD % ("one", "false")}
         | listed(app(repoAliases=[URL])),
     ),
     "helmfile-reads-a-new-variable": Case(
         {"a.yaml.gotmpl": 'host: {{ ne (env "CI") "" }}', "web/templates/a.yaml": POD % ("a", 0)},
-        (INCOMPLETE, "new use of a variable"),
+        (INCOMPLETE,),
+        reason=Reason.NEW_USE,
         files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
     ),
     "helmfile-hides-a-new-variable": Case(
         {"a.yaml.gotmpl": 'host: {{ eq (and "}}" (env "REF")) "main" }}'},
-        (INCOMPLETE, "new use of a variable"),
+        (INCOMPLETE,),
+        reason=Reason.NEW_USE,
         files=HELMFILE | {"a.yaml.gotmpl": "host: false"} | discovered(),
     ),
     "helmfile-assembles-a-new-variable": Case(
         {"t.txt": r'{{ print "host: {" "{ eq (e" "nv `CI`) `true` }" "}" }}'},
-        (INCOMPLETE, "new use of a variable"),
+        (INCOMPLETE,),
+        reason=Reason.NEW_USE,
         files=HELMFILE
         | {"a.yaml.gotmpl": '{{ tpl (tpl (readFile "t.txt") .) . }}', "t.txt": "host: false"}
         | discovered(),
@@ -308,12 +358,13 @@ ATTACKS = {
     ),
     "violation-in-assumed-source": Case(
         {"app/x.yaml": UNREACHABLE, "other/bad.yaml": BAD},
-        ("uses the host's network", "on its own"),
+        reason=Reason.RENDERED_ALONE,
         files=APP | listed(policies=policy(onIncomplete="warn")),
     ),
     "tagged-merge-key": Case(
         {"app/bad.yaml": f"{LIST}!!merge <<: {{items: [{ITEM}]}}"},
-        (INCOMPLETE, "app/bad.yaml, line 4", "a merge key that overrides"),
+        (INCOMPLETE, "app/bad.yaml, line 4"),
+        reason=Reason.ODD_YAML,
     ),
     "odd-separator": Case(
         {"app/web/pod.yaml": f"{BAD}---#: x\n{LIST}"},
@@ -322,7 +373,8 @@ ATTACKS = {
     ),
     "items-on-an-object-of-a-chart": Case(
         {"web/templates/pod.yaml": GOOD + "items: []"},
-        (INCOMPLETE, "on an object that isn't a plain List"),
+        (INCOMPLETE, "items"),
+        reason=Reason.ODD_YAML,
         files=CHART | listed(web()),
     ),
     "merge-key-in-a-values-file": Case(
@@ -354,7 +406,7 @@ ATTACKS = {
             "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0, dependencies: "
             "[{name: db, version: 1.0.0, repository: 'http://127.0.0.1:1'}]}"
         },
-        (INCOMPLETE, "not a public server"),
+        (INCOMPLETE, "127.0.0.1", "FORETELL_PRIVATE_HOSTS"),
         files=CHART | listed(web()),
     ),
     "broken-in-the-base": Case(
@@ -378,11 +430,11 @@ ATTACKS = {
         }
         | listed(policies=policy(COUNTING_RULE)),
     ),
-    "submodule": Case({"app/module": SUBMODULE}, ("Not covered, and blocked",)),
+    "submodule": Case({"app/module": SUBMODULE}, ("app/module",), blocking_path="app/module"),
     "link": Case({"docs/bad.txt": BAD, "app/bad.yaml": Path("../docs/bad.txt")}),
     "export-ignore": Case(ATTACK | {".gitattributes": "app/bad.yaml export-ignore"}),
     "attributes-rewrite-a-file": Case(
-        {".gitattributes": "*.yaml ident"}, ("Not covered, and blocked",)
+        {".gitattributes": "*.yaml ident"}, (".gitattributes",), blocking_path=".gitattributes"
     ),
     "discovery-excludes": Case(
         ATTACK | discovered(discovery={"exclude": ["app"]}),
@@ -429,17 +481,23 @@ LEGITIMATE = {
         files=APP | CHART | listed(app(), web()),
     ),
     "repaired-chart": Case(
-        {"web/templates/broken.yaml": None}, ("renders again",), files=BROKEN_CHART | listed(web())
+        {"web/templates/broken.yaml": None},
+        (),
+        reason=Reason.REPAIRED,
+        files=BROKEN_CHART | listed(web()),
     ),
     "chart-becomes-plain": Case(
         {"web/templates/pod.yaml": GOOD},
-        ("**Unknown**",),
+        (),
+        reason=Reason.ODD_YAML,
         files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
     ),
     "folder-becomes-plain": Case(
-        APP, ("**Unknown**",), files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
+        APP, (), reason=Reason.ODD_YAML, files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
     ),
-    "repaired-kustomization": Case(REPAIR, ("renders again",), files=BROKEN_FOLDER | listed()),
+    "repaired-kustomization": Case(
+        REPAIR, (), reason=Reason.REPAIRED, files=BROKEN_FOLDER | listed()
+    ),
     "install-is-unchanged": Case(
         {"web/templates/more.yaml": POD % ("more", "false")},
         ("more",),
@@ -460,12 +518,14 @@ LEGITIMATE = {
     ),
     "policy-only-warns": Case(
         {"app/x.yaml": UNREACHABLE, "other/pod.yaml": BAD.replace("true", "false")},
-        (INCOMPLETE, "on its own"),
+        (INCOMPLETE,),
+        reason=Reason.RENDERED_ALONE,
         files=APP | listed(policies=policy(onIncomplete="warn")),
     ),
     "policy-does-not-apply": Case(
         ATTACK,
-        ("Not supported",),
+        (),
+        status=Status.UNSUPPORTED,
         files=APP | listed(app(plan={"enabled": False}), policies=policy(selector="false")),
     ),
     "skipped-target-is-unaffected": Case(
@@ -473,7 +533,8 @@ LEGITIMATE = {
     ),
     "agent-that-is-not-installed": Case(
         HARMLESS,
-        ("Not supported",),
+        (),
+        status=Status.UNSUPPORTED,
         files=APP
         | listed(
             app(),
@@ -483,12 +544,14 @@ LEGITIMATE = {
     ),
     "undeployed-paths": Case(
         {"other/bad.yaml": BAD},
-        ("the inventory, nothing deploys it",),
+        ("other/bad.yaml",),
+        undeployed_path="other/bad.yaml",
         files=APP | listed(policies=policy(undeployedPaths=["other"])),
     ),
     "excluded-by-the-base": Case(
         ATTACK,
-        ("the inventory, nothing deploys it",),
+        ("app/bad.yaml",),
+        undeployed_path="app/bad.yaml",
         files=APP | discovered(discovery={"exclude": ["app"]}),
     ),
 }
@@ -519,6 +582,7 @@ def plan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         report = await plan_job(job, options, lambda *_: None, read_settings(), ThreadIsolation())
         comment = format_commit_comment(report).replace("\\", "")
         assert [text for text in case.texts if text not in comment] == [], comment
+        case.assert_codes(report)
         assert_absent(CANARY, comment.lower())
         return report, comment
 
@@ -534,7 +598,7 @@ async def test_a_denied_change_fails_the_check(plan, name: str) -> None:
 @pytest.mark.parametrize("name", LEGITIMATE)
 async def test_a_legitimate_change_passes(plan, name: str) -> None:
     report, comment = await plan(LEGITIMATE[name])
-    expected = Conclusion.SUCCESS if "nothing deploys it" in comment else Conclusion.NEUTRAL
+    expected = Conclusion.SUCCESS if LEGITIMATE[name].undeployed_path else Conclusion.NEUTRAL
     assert (report.choose_exit_code(), report.conclusion) == (0, expected), comment
     assert report.needs_comment == (expected is Conclusion.NEUTRAL)
 

@@ -10,6 +10,9 @@ import pytest
 
 from foretell.cli import app
 from foretell.errors import ProgramUnusable
+from foretell.model.doubt import is_unknown
+from foretell.model.finding import NOT_VALIDATED, Check
+from foretell.reasons import Reason
 from foretell.system import process
 from foretell.system.programs import Programs
 from tests.support.everyday.plans import Run, Shop
@@ -142,7 +145,8 @@ async def test_without_an_api_server_the_comment_says_so_openly(shop: Shop, monk
     remove_program(monkeypatch, "kube-apiserver")
     run = await shop.plan(write_flux({"web": App()}), write_flux({"web": App({"replicas": 3})}))
     assert (run.code, run.risk) == (0, "review")
-    assert "no API server validated" in run.comment.partition("<details>")[0]
+    assert Check.NOT_CHECKED in [finding["check"] for finding in run.findings]
+    assert NOT_VALIDATED in run.comment.partition("<details>")[0]
 
 
 # What is unaffected, and what is routine
@@ -354,7 +358,12 @@ async def test_a_path_in_a_submodule_is_unknown(shop: Shop) -> None:
     files = make_application({"repoURL": URL, "path": "vendor/one"}) | {"vendor": SUBMODULE}
     run = await shop.plan(files, edit(files, "vendor/one", "vendor/two"))
     assert (run.code, run.risk) == (0, "unknown")
-    assert "vendor/two is in a submodule" in run.comment
+    diagnostics = [
+        diagnostic for diagnostic in run.diagnostics if "vendor/two" in diagnostic.detail
+    ]
+    assert {diagnostic.reason for diagnostic in diagnostics} == {Reason.MISSING_SOURCE}
+    assert is_unknown(diagnostics)
+    assert "vendor/two" in run.comment
 
 
 @pytest.mark.parametrize(

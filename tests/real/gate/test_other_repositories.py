@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.everyday.plans import Shop
+from foretell.reasons import Reason
+from tests.support.everyday.plans import Shop, get_diagnostic
 from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
@@ -75,4 +76,4 @@ async def test_a_child_application_shows_the_assumption_of_its_parent(shop: Shop
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     (target,) = result.targets
-    assert "is this repository" in target["assumptions"][0]
+    assert "warehouse" in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail

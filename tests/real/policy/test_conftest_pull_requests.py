@@ -64,7 +64,7 @@ async def test_a_native_rule_that_can_never_fire_blocks_a_change(shop: Shop) -> 
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     assert (result.code, result.risk) == (1, "blocked")
-    assert "written for Conftest" in result.comment
+    assert "`conftest`" in result.comment
 
 
 async def test_a_pull_request_that_only_repairs_the_rule_passes(shop: Shop) -> None:

@@ -92,7 +92,7 @@ async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: s
     result = await shop.plan(files | {path: KUBELET}, {path: KUBELET.replace("110", "250")})
 
     assert result.risk == "review"
-    assert "Not covered" not in result.comment
+    assert not result.uncovered_paths
 
 
 @pytest.mark.parametrize(

@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 import yaml
 
+from foretell.reasons import Reason
 from tests.demo.examples import make_deployment
 from tests.demo.rfc_rows import assert_argo_cd_example
 from tests.support.argocd.repository import application
 from tests.support.argocd.server import ArgoCd
+from tests.support.everyday.plans import get_diagnostic, list_diagnostics
 from tests.support.forges.ci_jobs import Branches
 from tests.support.server.hosted_repository import make_config_map
 from tests.support.server.live_server import read_example, run_server
@@ -77,7 +79,9 @@ async def test_argo_cd_changes_4_of_20_clusters(
         assert_argo_cd_example(plan, comment)
         assert comment.count(" diff</summary>") == 4
         assert f"the deployed version {branches.merge_base[:7]}" in comment
-        assert "behind" not in comment
+        assert Reason.BEHIND not in {
+            diagnostic.reason for diagnostic in list_diagnostics(*plan["targets"])
+        }
         assert "failure" not in conclusions
 
         # The new revision of an unchanged Application can still be seen.
@@ -95,7 +99,7 @@ async def test_argo_cd_changes_4_of_20_clusters(
         request["resourceSelector"] = 'resource.name == "dev-2"'
         (target,) = (await server.plan(PAYMENT, request))["targets"]
         assert target["hasChanges"]
-        assert "the branch is behind main" in target["message"]
+        assert "main" in get_diagnostic(Reason.BEHIND, target).detail
 
         # A request can't move a revision that the inventory pins, even if its tag is the same.
         await server.apply("platform", inventory.replace("{{ version.tag }}", "main"))

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
+from tests.support.everyday.plans import get_diagnostic, list_diagnostics
 from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
@@ -57,6 +59,11 @@ class Shop:
     async def deliver(self, head: str) -> tuple[str, set[str | None]]:
         await send_event(self.server.client, Pull(number=456, sha=head).event("opened"))
         return await self.server.wait_for_report()
+
+    async def read_plan(self) -> dict[str, Any]:
+        """Return the JSON report of the only plan."""
+        (entry,) = (await self.server.client.get(f"{WEB}/plans")).json()["plans"]
+        return await self.server.wait_for_plan(f"{WEB}/plan/{entry['id']}")
 
     async def paste(self, script: str) -> str:
         """Run commands in the repository, and return their output."""
@@ -127,9 +134,11 @@ async def test_a_branch_is_not_blamed_for_being_behind(shop: Shop) -> None:
     head = shop.open_pull_request({})
     comment, conclusions = await shop.deliver(head)
     assert conclusions == {"success"}, comment
-    assert "Foretell: No changes" in comment
-    assert "behind" not in comment
-    (plan,) = (await shop.server.client.get(f"{WEB}/plans")).json()["plans"]
+
+    plan = await shop.read_plan()
+    assert {target["hasChanges"] for target in plan["targets"]} == {False}
+    assert not list_diagnostics(*plan["targets"])
+    assert plan["headline"] in comment
     assert plan["version"]["tag"] == head
 
 
@@ -137,21 +146,32 @@ async def test_changes_that_are_merged_but_not_deployed_are_explained(shop: Shop
     await shop.record(shop.branches.main)
     await shop.record("build-7", TARGETS[:2], metadata={"commit": shop.branches.merge_base})
     comment, _ = await shop.deliver(shop.open_pull_request(make_template("theme", "green")))
-    assert "the deployed version build-7 isn't the newest" in comment
-    assert "merged but not deployed" in comment
+
+    plan = await shop.read_plan()
+    detail = get_diagnostic(Reason.NOT_DEPLOYED, *plan["targets"]).detail
+    assert "build-7" in detail
+    assert detail in comment
 
 
 async def test_a_subchart_in_a_submodule_is_unknown(shop: Shop) -> None:
     head = shop.open_pull_request({"charts/web/charts/redis": SUBMODULE})
     comment, _ = await shop.deliver(head)
-    assert "Foretell: Can't tell what changes" in comment
+
+    plan = await shop.read_plan()
+    assert plan["risk"] == "unknown"
+    assert {target["hasChanges"] for target in plan["targets"]} == {None}
+    assert plan["headline"] in comment
 
 
 async def test_after_a_conflict_the_head_is_planned_and_said_to_be_behind(shop: Shop) -> None:
     await shop.record(shop.branches.main)
     comment, _ = await shop.deliver(shop.open_pull_request(make_template("flags", "pink")))
     assert "blue → pink" in comment
-    assert "the branch is behind main" in comment
+
+    plan = await shop.read_plan()
+    detail = get_diagnostic(Reason.BEHIND, *plan["targets"]).detail
+    assert "main" in detail
+    assert detail in comment
 
 
 async def test_a_request_gets_exactly_the_commit_that_it_names(shop: Shop) -> None:

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from foretell.reasons import Reason
+from tests.support.everyday.plans import get_diagnostic
 from tests.support.kubernetes.gitops import manifest
 from tests.support.server.hosted_repository import (
     NO_DELETES,
@@ -38,7 +40,12 @@ async def test_a_release_from_an_unreachable_host_is_unknown(shop: HostedReposit
 
     check = await shop.wait_for_check(pull.sha)
     assert check.conclusion == "neutral"
-    assert "cannot fetch a chart" in check.output["summary"]
+
+    plan = await shop.read_newest_plan()
+    diagnostic = get_diagnostic(Reason.NOT_FETCHED, *plan["targets"])
+    assert "redis" in diagnostic.subject
+    assert not diagnostic.is_standing
+    assert diagnostic.detail.partition(":")[0] in check.output["summary"]
 
 
 async def test_an_outage_does_not_block_an_unrelated_change(shop: HostedRepository) -> None:
