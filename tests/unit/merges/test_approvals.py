@@ -27,7 +27,14 @@ from foretell.merges.plan_record import (
     continue_record,
     find_same_plans,
 )
-from foretell.merges.records import ApplyRecord, Approval, PlanRecord, RecordSigner
+from foretell.merges.records import (
+    ApplyRecord,
+    Approval,
+    FailedApply,
+    PlanRecord,
+    RecordSigner,
+    shrink_progress,
+)
 from foretell.merges.schedule import (
     ShownPlan,
     StackProgress,
@@ -57,6 +64,7 @@ from foretell.terraform.plan.fingerprint import (
 )
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import Change
+from foretell.terraform.plan.remainder import ChangePattern
 from tests.support.report.golden_plans import ARGO, Scenario, make_invocation, make_target
 
 KEY = b"k" * 32
@@ -437,3 +445,67 @@ def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], endi
 def test_a_contributor_can_reject_a_posted_plan_but_not_approve_it() -> None:
     approvals = decide([POSTED], [], [react("pusher", vote) for vote in Vote])
     assert (approvals.skipped, approvals.confirmed) == ({"app": "pusher"}, [])
+
+
+def test_with_two_plan_comments_only_a_review_after_both_counts() -> None:
+    body = SIGNER.attach(structs.replace(RECORD, shown_since=at(1)), "the plan")
+    first = comment(body, minute=3)
+    second = comment(body, minute=5)
+
+    assert decide([first], [review(minute=4)]).reviewed
+    assert not decide([first, second], [review(minute=4)]).reviewed
+    assert decide([first, second], [review(minute=6)]).reviewed
+
+
+def test_a_refusal_does_not_blame_the_files_if_unnamed_changes_differ() -> None:
+    needed = Approval("db", PlanDigests(b"other", changes=(b"change",)), 0)
+
+    refusal = decide([comment(SIGNED)]).explain_refusal(needed, is_removed=False)
+
+    assert refusal == "its plan differs from the approved one"
+
+
+def make_digests(count: int) -> tuple[bytes, ...]:
+    """Return digests that can't be compressed."""
+    generator = random.Random(0)
+    return tuple(generator.randbytes(16) for _ in range(count))
+
+
+def test_a_plan_with_thousands_of_changes_and_notes_can_be_approved() -> None:
+    notes = tuple(f"note {number}" for number in range(5_000))
+    plan = ShownPlan(PlanDigests(b"large", changes=make_digests(5_000)), "+ a\n", notes)
+
+    body = format_plan_comment([replace(WAITING, plan=plan)], SIGNER, "", 65_536)
+
+    assert len(body) <= 65_536
+    assert "4990 more" in body
+    approvals = decide([replace(POSTED, body=body)], [], [react()])
+    assert approvals.confirmed == [Approval("app", PlanDigests(b"large"), 2)]
+
+
+def test_a_record_that_does_not_fit_is_left_out() -> None:
+    stacks = {digest.hex(): PlanDigests(digest) for digest in make_digests(100)}
+    record = PlanRecord("head", True, stacks)
+
+    assert attach_plan_record(record, SIGNER, lambda _: "the plan", 2_000) == "the plan"
+
+
+def test_a_report_with_too_many_errors_still_lists_each_stack() -> None:
+    failed = StackProgress(StackState.FAILED, "The cloud is down. " * 50)
+    outcomes = {f"stack{number}": failed for number in range(20)}
+    record = ApplyRecord({}, False, {}, {})
+
+    body = format_progress_comment(outcomes, record, "", 10_000, repository="acme/shop")
+
+    assert len(body) <= 10_000
+    assert [name for name in outcomes if f"| {name} |" not in body] == []
+
+
+def test_a_large_report_drops_only_the_details_of_the_largest_failure() -> None:
+    patterns = tuple(ChangePattern(digest, (), digest) for digest in make_digests(200))
+    small = FailedApply(b"small", 1, patterns[:1], error="quota")
+    large = FailedApply(b"large", 1, patterns, error="timeout")
+
+    record = shrink_progress(ApplyRecord({}, False, {}, {"dns": small, "db": large}), 1_000)
+
+    assert record.failed_applies == {"dns": small, "db": FailedApply(b"large", 1)}

@@ -20,9 +20,15 @@ from foretell.forges.pipeline import JobTrigger
 from foretell.merges.finder import MergeFinder
 from foretell.merges.protection import StackIdentity
 from foretell.merges.records import PlanRecord, RecordSigner
-from foretell.merges.resume import ApplyJob, identify_job
+from foretell.merges.resume import identify_job
 from foretell.merges.run import ApplyRun
-from foretell.merges.schedule import ShownPlan, StackProgress, StackState, order_by_rank
+from foretell.merges.schedule import (
+    ShownPlan,
+    StackProgress,
+    StackState,
+    order_by_rank,
+    sort_stacks,
+)
 from foretell.merges.stacks import ComparedStacks, describe_result
 from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request import (
@@ -40,6 +46,7 @@ from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep,
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.stages import rank_stage
+from tests.support.git import run_git
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 APPLIED = StackProgress(StackState.APPLIED)
@@ -59,6 +66,7 @@ class Thread:
     comments: dict[int, PullRequestComment] = field(default_factory=dict)
     reactions: list[CommentReaction] = field(default_factory=list)
     is_locked: bool = False
+    update_errors: list[Exception] = field(default_factory=list)
 
     async def list_own_comments(self) -> dict[int, str]:
         return {id: comment.body for id, comment in self.comments.items()}
@@ -71,6 +79,8 @@ class Thread:
         return id
 
     async def update(self, comment_id: int, body: str) -> None:
+        if self.update_errors:
+            raise self.update_errors.pop()
         self.comments[comment_id] = replace(self.comments[comment_id], body=body, is_edited=True)
 
     def find(self, text: str) -> PullRequestComment:
@@ -113,6 +123,10 @@ class Project:
     pull_commits: list[PullRequestCommit] = field(default_factory=list)
     approvers: dict[int, ApproverRule] = field(default_factory=dict)
     """By the position of the commit that has the rule."""
+    upstreams: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    invalid_commits: set[str] = field(default_factory=set)
+    """The commits whose inventory is invalid."""
+    stopping: asyncio.Event = field(default_factory=asyncio.Event)
     comparisons: int = 0
     job_url: str = ""
     trigger: JobTrigger = field(default_factory=JobTrigger)
@@ -145,19 +159,28 @@ class Project:
                 raise Killed
             return result
 
+        return await self.run_job(apply_stack)
+
+    async def run_job(self, apply_stack: Any, concurrency: int = 1) -> dict[int, list[str]]:
+        """Like `apply`, with a function that stands in for Terraform."""
         fake: Any = self
         tip = BranchTip("acme/shop", "main", self.commits[len(self.changes) - 1])
         merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
         job = await identify_job(self.trigger, fake, print)
-        reports = await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), job).execute()
+        run = ApplyRun(fake, merges, apply_stack, print, self.stopping, job, concurrency)
+        reports = await run.execute()
         return {n: [item.state for item in report.values()] for n, report in reports.items()}
 
     async def compare(self, base: str, head: str) -> ComparedStacks:
+        if self.invalid_commits & {base, head}:
+            raise InvalidRequest("the inventory is invalid")
+
         self.comparisons += 1
         changes = self.changes[self.commits.index(base) + 1 : self.commits.index(head) + 1]
         targets: Any = {name: Target(name) for names in self.changes for name in names}
         graph = dict.fromkeys(targets, ())
-        return ComparedStacks(targets, graph, graph, frozenset[str]().union(*changes), {})
+        order = graph | self.upstreams
+        return ComparedStacks(targets, order, graph, frozenset[str]().union(*changes), {})
 
     async def read_approvers(self, commit: str) -> list[ApproverRule]:
         rule = self.approvers.get(self.commits.index(commit))
@@ -350,10 +373,7 @@ async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) 
         running.remove(target.name)
         return APPLIED
 
-    fake: Any = project
-    tip = BranchTip("acme/shop", "main", project.commits[1])
-    merges = await MergeFinder(fake, fake, tip, make_signer, NOW, print).find()
-    await ApplyRun(fake, merges, apply_stack, print, asyncio.Event(), ApplyJob("1"), 2).execute()
+    await project.run_job(apply_stack, concurrency=2)
     assert (len(counts), max(counts)) == (4, 2)
 
 
@@ -539,3 +559,112 @@ async def test_canceling_a_failed_fix_does_not_release_production(project: Proje
 
     assert await project.apply() == {1: ["Skipped", "Waiting"], 2: ["Skipped"]}
     assert await project.apply() == {1: ["Skipped", "Needs approval"]}
+
+
+async def test_a_shallow_clone_applies_nothing(project: Project) -> None:
+    await project.merge("db")
+    (project.root / ".git/shallow").write_text(project.commits[1] + "\n")
+
+    with pytest.raises(InvalidRequest, match="fetch-depth: 0"):
+        await project.apply()
+
+
+async def test_a_clone_without_the_newest_commit_applies_nothing(project: Project) -> None:
+    project.commits[1] = "f" * 40
+    await project.merge("db")
+
+    with pytest.raises(InvalidRequest, match="main is now at ffffffffffff"):
+        await project.apply()
+
+
+async def test_a_job_on_an_unmerged_commit_applies_nothing(project: Project) -> None:
+    await project.merge("db")
+    run_git(project.root, "switch", "--detach", project.commits[2])
+
+    with pytest.raises(InvalidRequest, match="--branch"):
+        await project.apply()
+
+
+async def test_the_repair_of_an_invalid_inventory_is_applied(project: Project) -> None:
+    project.invalid_commits = {project.commits[0]}
+    await project.merge("db")
+
+    assert await project.apply() == {1: ["Applied"]}
+
+
+async def test_the_approvers_of_an_invalid_inventory_still_govern(project: Project) -> None:
+    project.invalid_commits = {project.commits[0]}
+    project.approvers = {0: TWO_OF_SRE}
+    await project.merge("prod")
+
+    assert await project.apply() == {1: ["Needs approval"]}
+
+
+def test_a_dependency_cycle_is_named() -> None:
+    with pytest.raises(InvalidRequest, match="app → db → app"):
+        sort_stacks({"app": ["db"], "db": ["app"], "dns": []})
+
+
+async def test_a_stopped_job_starts_no_further_stack(project: Project) -> None:
+    await project.merge("db", "dns")
+
+    async def apply_and_stop(target: Target, permit: ApplyPermit) -> StackProgress:
+        project.stopping.set()
+        return APPLIED
+
+    assert await project.run_job(apply_and_stop) == {1: ["Applied", StackState.PENDING]}
+
+
+def test_an_interrupted_apply_names_its_step() -> None:
+    result = make_result(Operation.APPLY, RunError(ErrorKind.INTERRUPTED, "init", ""))
+
+    assert describe_result(result).detail == "The job was stopped during the step init."
+
+
+async def test_a_failed_progress_report_does_not_stop_the_run(project: Project) -> None:
+    thread = await project.merge("staging", "prod")
+
+    async def apply_during_outage(target: Target, permit: ApplyPermit) -> StackProgress:
+        thread.update_errors.append(InvalidRequest("the forge is in maintenance"))
+        return APPLIED
+
+    assert await project.run_job(apply_during_outage) == {1: ["Applied", "Applied"]}
+    assert "2 applied" in thread.find("Foretell Apply").body
+
+
+REVIEWED_PLAN = ShownPlan(PlanDigests(b""), "+ reviewed")
+NEW_PLAN = ShownPlan(PlanDigests(b"new"), "+ new")
+
+
+@pytest.mark.parametrize(
+    ("network", "expected"),
+    [
+        (StackProgress(StackState.UP_TO_DATE), ["Waiting", "Needs approval"]),
+        (REVIEWED_PLAN, ["Waiting", "Needs approval"]),
+        (NEW_PLAN, ["Needs approval", "Needs approval"]),
+        (replace(NEW_PLAN, changes_outputs=True), ["Needs approval", "Waiting"]),
+    ],
+    ids=["no changes", "reviewed", "same outputs", "new outputs"],
+)
+async def test_a_plan_is_posted_early_only_if_its_upstream_keeps_its_outputs(
+    project: Project, network: StackProgress | ShownPlan, expected: list[str]
+) -> None:
+    plans = {"dev": NEW_PLAN, "network-prod": network, "web-prod": NEW_PLAN}
+    project.upstreams = {"web-prod": ("network-prod",)}
+    await project.merge(*plans)
+
+    async def plan_stack(target: Target, permit: ApplyPermit) -> StackProgress | ShownPlan:
+        return plans[target.name]
+
+    assert await project.run_job(plan_stack) == {1: ["Needs approval", *expected]}
+
+
+async def test_a_refusal_mentions_that_a_failed_apply_left_no_progress(project: Project) -> None:
+    thread = await project.merge("db")
+    await project.apply(FAILED)
+
+    async def plan_stack(target: Target, permit: ApplyPermit) -> ShownPlan:
+        return NEW_PLAN
+
+    assert await project.run_job(plan_stack) == {1: ["Needs approval"]}
+    assert "unknown which changes the failed apply has completed" in thread.find("reacts").body
