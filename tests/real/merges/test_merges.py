@@ -30,6 +30,7 @@ from tests.support.forges.ci_jobs import (
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import FakeGitlab
+from tests.support.terraform.http_backend import StateServer, serve_state
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 from tests.support.terraform.terragrunt_repository import create_units, list_units
 
@@ -691,3 +692,61 @@ def test_a_stack_without_an_environment_goes_by_its_own_name(
     report, request = github.read(1)
     assert "| db | ✋" in report
     assert "- **db**: " in request
+
+
+@pytest.fixture
+def remote_state(shop: Shop, github: GithubShop) -> Iterator[StateServer]:
+    """Merge a reviewed change of a stack that gets its backend's address from `backendConfig`."""
+    with serve_state() as server:
+        setting = f'backendConfig: {{address: "{server.url}"}}'
+        use_only_dns(shop, DISCOVERY.replace("workspace: blue", setting), "")
+        shop.stacks.write(DNS, 'terraform {\n  backend "http" {}\n}\n')
+        github.push()
+
+        shop.append(DNS, OLD_FIREWALL)
+        github.open(1)
+        github.merge(1)
+        yield server
+
+
+def test_an_apply_uses_the_backend_config(shop: Shop, remote_state: StateServer) -> None:
+    shop.run("apply")
+
+    assert b'"old"' in remote_state.state
+
+
+def test_a_state_that_the_backend_rejects_is_kept(shop: Shop, remote_state: StateServer) -> None:
+    remote_state.is_read_only = True
+
+    assert "errored.tfstate" in shop.run("apply", 1)
+
+    kept = Path(DNS).with_name("errored.tfstate")
+    assert '"old"' in kept.read_text()
+    assert kept.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_stack_whose_state_is_in_the_checkout_is_refused(shop: Shop, github: GithubShop) -> None:
+    use_only_dns(shop, DISCOVERY.replace("workspace: blue, ", ""), "")
+    shop.stacks.write(DNS, OLD_FIREWALL)
+    github.push()
+    shop.append(DNS, OLD_FIREWALL.replace("old", "new"))
+    github.open(1)
+    github.merge(1)
+
+    assert "add a backend" in shop.run("apply", 1)
+    assert not list(Path().rglob("*.tfstate"))
+
+
+def test_a_plan_names_the_approvers_and_a_review_that_cannot_count(
+    shop: Shop, github: GithubShop
+) -> None:
+    use_only_dns(shop, PROTECTED, "")
+    github.push()
+    shop.append(DNS, OLD_FIREWALL)
+    github.open(1)
+    github.fake.repo("acme/shop").permissions["kim"] = "read"
+
+    comment = github.plan_again(1, {})
+
+    assert "acme/sre" in comment
+    assert re.search("kim.*write access", comment)

@@ -408,3 +408,36 @@ def test_the_gitlab_component_keeps_terraform_from_the_secrets(repo: Repository)
     assert asyncio.run(run_job("foretell")).returncode == 0
     (note,) = gitlab.notes.values()
     assert "1 added" in repo.apply(*HASH.findall(note["body"]))
+
+
+def test_a_rule_that_fails_to_evaluate_blocks_the_apply(repo: Repository) -> None:
+    repo.commit({"infra/main.tf": resource('"good"')})
+    plan_hash = repo.approve()
+    conflict = "package foretell\\nx := y if { some y in [1, 2] }\\ndeny contains `a` if x"
+    rule = f'      - planValidationOpa: {{name: conflict, rego: "{conflict}"}}\n'
+    repo.commit({"inventory.yaml": INVENTORY % "" + POLICY + rule})
+
+    refusal = repo.refuse(plan_hash)
+
+    assert "conflict failed to evaluate" in refusal
+    assert "no evil" not in refusal
+
+
+def test_an_invalid_agent_config_does_not_escape_the_rules(repo: Repository) -> None:
+    repo.commit({"infra/main.tf": resource('"evil"')})
+    plan_hash = repo.approve()
+    invalid = 'workspace: "{{ resource.metadata.missing }}"'
+    repo.commit({"inventory.yaml": INVENTORY % invalid + POLICY})
+
+    assert "no evil" in repo.refuse(plan_hash)
+
+
+def test_apply_rejects_a_missing_or_outside_inventory(repo: Repository) -> None:
+    Path("../outside.yaml").write_text(INVENTORY % "")
+    command = f"apply infra --key-env PLAN_KEY --expect-plan p2:{'0' * 64} --file"
+
+    for file in ("missing.yaml", "../outside.yaml"):
+        assert f"--file: {file}" in repo.run(f"{command} {file}", 1)
+
+    shutil.rmtree(".git")
+    assert "git repository" in repo.run(f"{command} inventory.yaml", 1)

@@ -365,3 +365,50 @@ def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units
     units.commit()
     units.write("live/dev/a.txt", "new")
     assert units.plan().keys() == {"a/up", "a/down"}
+
+
+@pytest.mark.parametrize(
+    ("config", "setting"),
+    [
+        ("", "`remote_state`"),
+        (INCLUDE + 'exclude {\n  if = true\n  actions = ["all"]\n}\n', "`exclude`"),
+    ],
+    ids=["no backend", "excluded"],
+)
+def test_a_unit_that_must_not_be_applied_is_refused(
+    units: Units, config: str, setting: str
+) -> None:
+    units.write(DNS, config)
+    approval = ("--expect-plan", f"p2:{'0' * 64}", "--key-env", "PLAN_KEY")
+
+    output = "".join(units.run_foretell("apply", "live/dev/dns", *approval))
+
+    assert setting in output
+    assert not list(units.folder.parent.rglob("dns.tfstate"))
+
+
+_IGNORES_ERRORS = """\
+terraform {
+  before_hook "notify" {
+    commands = ["apply"]
+    execute  = ["true"]
+  }
+}
+errors {
+  ignore "all" { ignorable_errors = [".*"] }
+}
+"""
+_FAILS_ON_APPLY = """\
+resource "terraform_data" "a" {
+  provisioner "local-exec" { command = "false" }
+}
+"""
+
+
+def test_a_unit_cannot_hide_a_failed_apply(units: Units) -> None:
+    list_units(units)
+    units.add_unit("dns", INCLUDE + _IGNORES_ERRORS, _FAILS_ON_APPLY)
+
+    output = units.apply_target("dev/dns", units.plan(), "--allow-provisioners")
+
+    assert "`errors`" in output
