@@ -12,13 +12,16 @@ from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.secrets.names import DEFAULT_NAMES
 from foretell.secrets.readable import is_common_value
+from foretell.secrets.search import merge_spans
 from foretell.secrets.sensitivity import (
+    merge_flags,
     merge_flags_across_sides,
     parse_path_rule,
     read_schema_flags,
 )
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.text.encoded_text import decode_text
+from tests.support.canary import assert_absent
 
 SECRET = "Canary-77-of-the-mine"
 SPECIAL_CHARACTERS = 'p"a\\ss<&>word\té%/+'
@@ -654,3 +657,57 @@ def test_shows_which_secret_an_object_uses(references) -> None:
     assert Secrets().mask_value({"clientSecret": "blue-horse"}) == {
         "clientSecret": "(sensitive value)"
     }
+
+
+def test_an_object_type_stays_readable_if_it_equals_a_secret() -> None:
+    masked = Secrets(values=["widget-store"]).mask_value(
+        {"type": "widget-store", "note": "widget-store"}
+    )
+
+    assert masked["type"] == "widget-store"
+    assert_absent("widget-store", masked["note"])
+
+
+def test_a_random_secret_is_masked_in_a_type_field() -> None:
+    token = "q8Zt1VnR4kLw9XbC2mYd"
+
+    assert_absent(token, str(Secrets(values=[token]).mask_value({"type": token})))
+
+
+def test_the_name_of_an_argo_cd_cluster_stays_readable_elsewhere() -> None:
+    labels = {"argocd.argoproj.io/secret-type": "cluster"}
+    data = {"name": "harbor7-north", "config": SECRET}
+    secrets = Secrets()
+    secrets.collect({"kind": "Secret", "metadata": {"labels": labels}, "stringData": data})
+
+    assert secrets.mask_text(f"harbor7-north {SECRET}") == "harbor7-north ***"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"kind: Secret\nstringData:\n  nested: [{{a: {SECRET}}}]\n",
+        f"kind: Secret\nmetadata:\n  annotations:\n"
+        f"    kubectl.kubernetes.io/last-applied-configuration: {SECRET}\n",
+    ],
+    ids=["nested value", "last applied"],
+)
+def test_a_secret_in_embedded_yaml_is_masked(text: str) -> None:
+    assert Secrets().mask_value(text) == text.replace(SECRET, "***")
+
+
+@pytest.mark.parametrize("text", ["# password: true", "user: app # token_ttl: 30minutes"])
+def test_a_setting_in_a_comment_stays_readable(text: str) -> None:
+    assert Secrets().mask_value(text) == text
+
+
+def test_a_wildcard_applies_to_each_item_of_a_list() -> None:
+    items, wildcard = [{"a": True}, None], {"*": {"b": True}}
+    expected = [{"a": True, "b": True}, {"b": True}]
+
+    assert merge_flags(items, wildcard) == expected
+    assert merge_flags(wildcard, items) == expected
+
+
+def test_an_empty_span_masks_nothing() -> None:
+    assert merge_spans([(1, 3), (2, 4), (6, 6)]) == [(1, 4)]

@@ -128,3 +128,11 @@ def test_the_names_of_hosts_users_and_databases_stay_readable() -> None:
     }
     url = "postgres://shop_app6:x@postgres-16-rw:5432/orders_v6"
     assert mask(values, url, f"metrics: {values['metrics']}\nretries: 3") == values
+
+
+def test_an_input_is_traced_through_four_layers_of_base64() -> None:
+    entry = f"v1|{CANARY}|eu"
+    for _ in range(4):
+        entry = b64encode(entry.encode()).decode()
+
+    assert_absent(CANARY, str(mask({"extra": CANARY}, entry)))
