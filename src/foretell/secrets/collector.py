@@ -29,6 +29,7 @@ _PREFIXED_SECRET: Final = re.compile(
 _TRAILING_COMMENT: Final = re.compile(r" [#;] ")
 _MAX_NESTED_DOCUMENTS: Final = 8
 _SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
+_URL_AUTHORITY: Final = re.compile(r"://[\w.:@\[\]-]*+")
 
 
 class Collector(Walker):
@@ -260,10 +261,13 @@ def _list_name_parts(name: str) -> Iterator[str]:
 def _list_secret_parts(text: str) -> Iterator[str]:
     """Yield the passwords and tokens in a secret that can't be parsed into fields."""
     yield from _PREFIXED_SECRET.findall(text)
-    if "\n" in text and "-----BEGIN" not in text:
-        for word in text.split():
-            if "://" not in word and not readable.is_public_identifier(word):
-                yield from find_tokens(word)
+    if _is_single_value(text) or "-----BEGIN" in text:
+        return
+
+    # A generated host name looks random, but isn't secret. `scan` finds a URL's password.
+    for word in _URL_AUTHORITY.sub(" ", text).split():
+        if not readable.is_public_identifier(word):
+            yield from find_tokens(word)
 
 
 def _is_single_value(text: str) -> bool:

@@ -711,3 +711,25 @@ def test_a_wildcard_applies_to_each_item_of_a_list() -> None:
 
 def test_an_empty_span_masks_nothing() -> None:
     assert merge_spans([(1, 3), (2, 4), (6, 6)]) == [(1, 4)]
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        "--url https://HOST --seed TOKEN",
+        "curl https://HOST/hooks/TOKEN",
+        "set -e\ncurl https://HOST?id=TOKEN\n",
+        "https://[HOST/TOKEN",
+        "seed: [TOKEN\nsite: https://HOST",
+    ],
+    ids=["beside a URL", "in a path", "in a query", "malformed URL", "malformed YAML"],
+)
+def test_a_token_in_an_unstructured_secret_with_a_url_is_masked_elsewhere(document: str) -> None:
+    token = "q8Zt1VnR4kLw9XbC2mYd"
+    host = "db.c9akciq32xyz.eu-west-1.rds.amazonaws.com"
+    config = document.replace("TOKEN", token).replace("HOST", host)
+    secrets = Secrets()
+
+    secrets.collect({"kind": "Secret", "stringData": {"config": config}})
+
+    assert secrets.mask_value(f"hooks {host} {token}") == f"hooks {host} ***"
