@@ -62,6 +62,9 @@ ThreadIsolation.run = CopyingIsolation.run  # type: ignore[method-assign,assignm
 # Collect garbage as rarely as `foretell` does. With the defaults, it takes a tenth of the time.
 gc.set_threshold(100_000, 20, 20)
 
+# By default, structlog draws each logged exception with Rich, which can take a second.
+structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
+
 # Leave the tables as a migration leaves them: no rows, and sequences at their start.
 EMPTY_TABLES = """
 DO $$
