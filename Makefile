@@ -108,7 +108,8 @@ real-programs: setup ## download or build the programs for test-real
 PACKAGES := $(sort $(patsubst src/foretell/%/__init__.py,%,$(wildcard src/foretell/*/__init__.py)))
 test-package: setup ## run all tests of one package, and install their tools: PACKAGE=terraform
 	$(if $(filter $(PACKAGE),$(PACKAGES)),,$(error set PACKAGE to one of: $(PACKAGES)))
-	$(PYTEST) --install-tools tests/unit/test_doctests.py \
+	$(PYTEST) --install-tools tests/unit/test_doctests.py tests/unit/test_patterns.py \
+		-k 'not test_patterns.py or foretell.$(PACKAGE)' \
 		$(wildcard $(addsuffix /$(PACKAGE),$(SUITES) tests/real))
 
 test-real: real-programs ## test against real programs, such as Helm and Argo CD
@@ -159,4 +160,4 @@ pin-programs: setup ## write the checksums for the versions in programs.json
 		tests/real/aws/providers.json
 
 clean: ## remove the environment and caches
-	rm -rf .venv .uv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .schemathesis dist site
+	rm -rf .venv .uv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .schemathesis build dist site
