@@ -9,6 +9,7 @@ from pathlib import Path
 import grimp
 import pytest
 
+from foretell.model.finding import NOT_VALIDATED
 from foretell.operator.client.config import load_context
 from tests.support.operator.cluster import EXAMPLES, RUNNER_IMAGE, Cluster
 from tests.support.operator.scenario import Scenario
@@ -43,7 +44,7 @@ def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) ->
     assert "FORETELL_DOWNLOAD_PROGRAMS=false" in image.config["Env"]
     report = run(image, *image.config["Entrypoint"], "demo")
     assert "Denied on production by `two-replicas`" in report
-    assert "no API server validated this change" not in report
+    assert NOT_VALIDATED not in report
 
 
 def test_it_has_kustomize_and_ssh(image: Image) -> None:

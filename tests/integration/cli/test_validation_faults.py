@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
+from foretell.model.finding import NOT_VALIDATED
 from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.kubernetes.gitops import manifest
@@ -33,9 +34,7 @@ def diff(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str]
 def test_missing_programs_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
     code, text = diff(capsys, "old", "new")
     assert code == 0
-    assert text.startswith(
-        "note no API server validated this change, because kube-apiserver not found"
-    )
+    assert text.startswith(f"note {NOT_VALIDATED}, because kube-apiserver not found")
 
 
 @pytest.mark.parametrize("arguments", [("old", "old"), ("old", "new", "--no-validate")])

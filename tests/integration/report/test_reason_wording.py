@@ -208,6 +208,9 @@ ARGO = {ROOT: application()}
 RELEASE = {ROOT: release()}
 NEW_VALUES = {"charts/web/values.yaml": "{a: edited, b: chart, c: chart, d: chart}"}
 LOOKUP = chart('{{ lookup "v1" "Secret" "shop" "db" }}')
+FAILS_AS_UPGRADE = chart(
+    '{{ if .Release.IsUpgrade }}{{ (lookup "v1" "Secret" "shop" "db").data.a }}{{ end }}'
+)
 CAPABILITIES = chart('{{ if .Capabilities.APIVersions.Has "zoo.io/v1" }}{{ .Values.a }}{{ end }}')
 VARIABLES = {
     ROOT: flux(postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]}),
@@ -279,12 +282,16 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             SCALED,
         )
     },
-    Reason.UNSUPPORTED: {"field": adding(release(upgrade={"preserveValues": True}), CHART)},
+    Reason.UNSUPPORTED: {
+        "field": adding(release(upgrade={"preserveValues": True}), CHART),
+        "local-url": adding(application(repoURL="file:///etc")),
+    },
     Reason.UNKNOWN_FIELD: {"typo": adding(application(directory={"recursive": True}))},
     Reason.ODD_YAML: {
+        "invalid-file": Commit(ARGO, {"base/pod.yaml": "'kind': Pod\n...\n]"}),
         "merge-key": Commit(
             ARGO, {"base/flags.yaml": manifest("ConfigMap", "flags") + "data: {a: b, <<: {a: c}}"}
-        )
+        ),
     },
     Reason.ENCRYPTED: {"git-crypt": Commit({}, {"cluster/secret.yaml": "\0GITCRYPT\0"})},
     Reason.PLUGIN: {"argo-cd": adding(application(plugin={"name": "vault"}))},
@@ -405,6 +412,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         )
     },
     Reason.REMARK: {
+        "fails-as-upgrade": Commit(RELEASE | FAILS_AS_UPGRADE, NEW_VALUES),
         "outdated-copy": adding(application(path="charts/web"), OUTDATED_CHART),
         "secret-value": adding(
             release(

@@ -169,7 +169,7 @@ async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Sho
 
     assert (result.code, result.risk) == (0, "review")
     note = result.changed_files[TEMPLATE]["note"]
-    assert "chart" in note.split()
+    assert "no longer renders" in note  # a note has no code
     assert note in result.comment
 
 

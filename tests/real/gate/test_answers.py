@@ -9,6 +9,7 @@ import yaml
 
 from foretell.cli.app import run
 from foretell.discovery.answers import format_answer
+from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
@@ -303,7 +304,7 @@ async def test_nothing_is_invented_or_assumed_away(shop: Shop, name: str) -> Non
 async def test_a_chart_is_rendered_without_a_secret_that_is_not_in_git(shop: Shop) -> None:
     result = await plan(shop, CHART | release("a"), {TEMPLATE: BLUE})
     assert (result.risk, len(result.changes)) == ("review", 1)
-    assert "renders the chart without them" in result.text
+    assert Reason.PLACEHOLDER in result.reasons
 
 
 async def test_many_unread_files_get_one_line(shop: Shop) -> None:

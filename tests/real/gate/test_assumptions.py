@@ -75,24 +75,25 @@ def plan(shop: Shop, database: str) -> Plan:
 
 
 @pytest.mark.parametrize(
-    ("owner", "namespace", "reason"),
+    ("owner", "namespace", "setting"),
     [
         (application_set("apps/web/prod"), "shop", "`clusters`"),
         (application_set("apps/web/{{name}}"), "shop", "`clusters`"),
         (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "`clusters`"),
         (application(plugin={"name": "own"}), "shop", "`plugins`"),
-        (SWITCHED_OFF, "default", "nothing is known to deploy it"),
+        (SWITCHED_OFF, "default", None),
     ],
     ids=["clusters", "computed path", "other cluster", "plug-in", "switched off"],
 )
 def test_an_overlay_is_rendered_once_on_its_own(
-    plan: Plan, owner: dict[str, str], namespace: str, reason: str
+    plan: Plan, owner: dict[str, str], namespace: str, setting: str | None
 ) -> None:
     code, (target,), (file,) = plan(owner, BUMP)
     (change,), (assumption,) = target["diff"]["resources"], target["assumptions"]
     assert (change["kind"], change["namespace"], change["name"]) == ("Deployment", namespace, "web")
     assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
-    assert reason in assumption
+    for key in ("`clusters`", "`plugins`"):
+        assert (key in assumption) == (key == setting)
     assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
 
 

@@ -14,6 +14,7 @@ from tests.support.kubernetes.gitops import (
     OVERLAY,
     SCALED,
     Planner,
+    join_details,
     list_changes,
     list_reasons,
     manifest,
@@ -46,7 +47,7 @@ async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner, 
         "delete Service/default/old",
         "modify Kustomization/default/apps",
     ]
-    assert "a value from Secret/default/vars that may change" in done.message
+    assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE)
 
 
 async def test_a_second_gap_with_the_same_reason_deletes_nothing(planner: Planner) -> None:

@@ -4,7 +4,6 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from io import StringIO
-from pathlib import Path
 
 import pytest
 from rich.console import Console
@@ -23,7 +22,7 @@ from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.outline import Outline
 from foretell.report.terminal import print_report
-from tests.support.golden import assert_golden
+from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.commits import UNAFFECTED, update
 from tests.support.report.golden_plans import (
     CLOUD,
@@ -35,7 +34,6 @@ from tests.support.report.golden_plans import (
     make_target,
 )
 
-GOLDEN = Path(__file__).parents[2] / "golden" / "commits"
 POD = "spec:\n  template:\n    spec:\n      containers:\n      - name: {}\n        {}: %s\n"
 IMAGE = update("Deployment/shop/web", POD.format("web", "image"), "web:1.8.2", "web:1.9.0")
 RESTART = Finding(Severity.NOTE, Check.RESTART, IMAGE.title, "", "")
@@ -152,7 +150,7 @@ def terraform() -> CommitReport:
     "example", [routine_update, refactoring, failing_release, removal, assumption, terraform]
 )
 def test_a_comment_equals_its_golden_file(example: Callable[[], CommitReport]) -> None:
-    assert_golden(GOLDEN / f"{example.__name__}.md", format_commit_comment(example()))
+    assert_golden(GOLDEN / "commits" / f"{example.__name__}.md", format_commit_comment(example()))
 
 
 def write_first_line(*targets: TargetState, name: str = "web") -> str:
