@@ -24,7 +24,7 @@ from foretell.model.summary import Conclusion
 from foretell.model.verdict import Rule, make_skipped_verdict
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.system.sandbox import ThreadIsolation
+from foretell.system.sandbox import FunctionSandbox, ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import (
@@ -710,6 +710,8 @@ async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypat
 async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
     tmp_path, monkeypatch
 ) -> None:
+    # `make coverage` replaces the sandbox with a thread, which has no memory limit.
+    monkeypatch.setattr("foretell.cli.plan.comment.FunctionSandbox", FunctionSandbox)
     module = f"open({str(tmp_path / 'ran')!r}, 'w')"
     changes = {
         **ATTACK,
