@@ -60,6 +60,7 @@ policies:
         ("ruel.case.json", "{}", "ruel.rego doesn't exist"),
     ],
 )
+@pytest.mark.slow
 def test_failing_and_useless_tests_are_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str, text: str, cause: str
 ) -> None:

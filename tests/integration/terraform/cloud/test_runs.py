@@ -43,6 +43,8 @@ from tests.support.terraform.cloud_harness import (
     poll_until_settled,
 )
 
+pytestmark = pytest.mark.slow
+
 WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
 
 
@@ -76,7 +78,6 @@ async def test_the_head_commit_is_uploaded_and_planned(harness: TerraformCloudHa
         ]
 
 
-@pytest.mark.slow
 async def test_packing_has_the_limits_of_a_child_process(harness: TerraformCloudHarness) -> None:
     async with FunctionSandbox(replace(FUNCTION_LIMITS, output_bytes=100)) as isolation:
         tools = replace(harness.agent._tools, isolation=isolation)
