@@ -2,7 +2,7 @@
 
 The dataclasses are the schema, with their field names as keys. A missing key gets the field's
 default, and an unknown key is ignored, so that older and newer versions of Foretell can read each
-other's rows.
+other's rows. A renamed field keeps its key: see `stored_names.py`.
 
 PostgreSQL's text can't contain NUL and surrogates, but an agent's message or a file can. Each such
 character is stored as U+E000 and four hexadecimal digits, and so is U+E000 itself.
@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.server.store.stored_names import from_stored_names, to_stored_names
 
 ESCAPE_CHAR: Final = "\ue000"
 _NEEDS_ESCAPE = re.compile("[\x00\ud800-\udfff\ue000]")
@@ -49,10 +50,11 @@ def dump(value: Any) -> bytes:
 
     Falls back to the slower `dump_jsonb` if msgspec fails or the value contains `ESCAPE_CHAR`.
     """
+    stored = to_stored_names(value)
     try:
         # msgspec turns a key such as 80 into text, unless it has to sort the keys.
-        msgspec.json.encode(value, enc_hook=_json_default, order="deterministic")
-        dumped = msgspec.json.encode(value, enc_hook=_json_default)
+        msgspec.json.encode(stored, enc_hook=_json_default, order="deterministic")
+        dumped = msgspec.json.encode(stored, enc_hook=_json_default)
     except (TypeError, UnicodeEncodeError):
         return dump_jsonb(value)
     return dump_jsonb(value) if _ESCAPE_BYTES in dumped else dumped
@@ -60,7 +62,8 @@ def dump(value: Any) -> bytes:
 
 def dump_jsonb(value: Any) -> bytes:
     """Serialize for a JSONB column. Escape floats such as 1e22, which JSONB turns into integers."""
-    return json.dumps(_escape(value), ensure_ascii=False, separators=(",", ":")).encode()
+    escaped = _escape(to_stored_names(value))
+    return json.dumps(escaped, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def load(text: bytes | str) -> Any:
@@ -71,14 +74,14 @@ def load(text: bytes | str) -> Any:
 
 def decode(type_: type[T], text: bytes | str) -> T:
     """Deserialize `text` into a value of `type_`."""
-    return msgspec.convert(load(text), type_)
+    return msgspec.convert(from_stored_names(load(text), type_), type_)
 
 
 def decode_all(type_: type[T], text: bytes | str | None) -> tuple[T, ...]:
     """Deserialize a JSON list into values of `type_`. Returns () if `text` is None."""
     if text is None:
         return ()
-    return tuple(msgspec.convert(item, type_) for item in load(text))
+    return tuple(msgspec.convert(from_stored_names(item, type_), type_) for item in load(text))
 
 
 def _has_escapes(text: bytes | str) -> bool:

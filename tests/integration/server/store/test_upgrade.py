@@ -10,9 +10,11 @@ import pytest
 from alembic.script import ScriptDirectory
 
 from foretell.errors import InvalidRequest
+from foretell.reasons import Reason
 from foretell.server.store import migrations
 from foretell.server.store.migrate import migrate
 from foretell.server.store.queue import make_install_sql
+from tests.support.everyday.plans import get_diagnostic
 from tests.support.server.database import execute
 from tests.support.server.live_server import run_server
 
@@ -83,6 +85,27 @@ async def test_an_upgraded_database_keeps_its_plans_and_makes_new_ones(
         assert "eu-1" in await server.read_page(f"/w/shop/web/plans/{old['id']}")
         (target,) = (await server.plan(WEB, {"tag": "v3"}))["targets"]
         assert "-version: v1\n+version: v3" in target["diff"]["raw"]
+
+
+@pytest.mark.slow
+async def test_a_plan_from_before_the_renames_keeps_its_fields(
+    new_database: str, tmp_path: Path
+) -> None:
+    execute(new_database, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    migrate(new_database, "0005")
+    execute(new_database, Path(__file__).with_name("repository_plan_0005.sql").read_text())
+    fleet = "/v1/workspaces/shop/deployments/fleet"
+
+    async with run_server(new_database, tmp_path) as server:
+        (entry,) = (await server.client.get(f"{fleet}/plans")).json()["plans"]
+        for mode in ("none", "resources", "full"):
+            plan = (await server.client.get(f"{fleet}/plan/{entry['id']}?diff={mode}")).json()
+            assert plan["risk"] == "review"
+            assert plan["headline"] == "api and web: level info → debug on api and prod"
+            assert get_diagnostic(Reason.RENDERED_ALONE, *plan["targets"])
+
+    (web,) = (target for target in plan["targets"] if target["resourceName"] == "web")
+    assert web["diff"]["resources"][0]["owner"] == "Application/default/web"
 
 
 def test_old_workers_can_use_a_newer_schema(new_database: str) -> None:
