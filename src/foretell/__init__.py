@@ -3,7 +3,7 @@
 Programs can use `plan` and `plan_async` from here, and the modules `foretell.agents`,
 `foretell.errors` and `foretell.testing`. See docs/guides/python.md. All other modules are internal.
 
-To read the code, start with docs/architecture.md, and then with `gate/commit.py`.
+To read the code, start with docs/architecture.md, and then with `planning/commit.py`.
 """
 
 __all__ = ["CommitReport", "Conclusion", "Risk", "plan", "plan_async"]

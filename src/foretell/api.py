@@ -10,12 +10,12 @@ from pathlib import Path
 from foretell.bugs import unwrap
 from foretell.engine.local import open_runner
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
-from foretell.gate.commit import plan_commit
-from foretell.gate.local import name_version, read_local_change
-from foretell.gate.planner import Planner
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.plan import PlanRequest
 from foretell.model.summary import Conclusion
+from foretell.planning.commit import plan_commit
+from foretell.planning.local import name_version, read_local_change
+from foretell.planning.planner import Planner
 from foretell.system.quiet import LIBRARY_LOG, keep_quiet
 from foretell.system.settings.read import read_settings
 from foretell.system.tree import WORKTREE

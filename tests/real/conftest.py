@@ -56,12 +56,12 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 class _Scheduling(LoadFileScheduling):  # type: ignore[misc]
     """Give each file to one worker, together with the files that share a slow fixture with it.
 
-    Large groups run first. The short tests of the gate and of the table are groups of their own,
-    so they keep the workers busy until the last file has finished.
+    Large groups run first. The short tests of an untrusted head and of the table are groups of
+    their own, so they keep the workers busy until the last file has finished.
     """
 
     def _split_scope(self, nodeid: str) -> str:
-        is_short = "/test_gate.py" in nodeid or "/test_everyday_table.py" in nodeid
+        is_short = "/test_untrusted_head.py" in nodeid or "/test_everyday_table.py" in nodeid
         return nodeid if is_short else _find_group(nodeid)
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.gate.reverts import _RECENT_COMMITS
+from foretell.planning.reverts import _RECENT_COMMITS
 from tests.support.forges.act import Runner, make_workflow
 from tests.support.forges.ci_jobs import Branches, make_github, make_github_variables, write_event
 from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow

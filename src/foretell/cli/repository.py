@@ -9,10 +9,10 @@ from foretell.discovery.revisions import (
     discover_repository,
 )
 from foretell.errors import InvalidRequest
-from foretell.gate.local import locate_inventory, read_origin
 from foretell.inventory.load import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.planning.local import locate_inventory, read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree

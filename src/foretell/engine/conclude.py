@@ -1,7 +1,8 @@
 """Step 4b: finish the plan of a whole repository, after the workers have run its first round.
 
-`gate/commit.py` says what that takes. It runs in this worker's memory, with no transaction open,
-and one transaction then saves it all. So if the worker dies, the next one simply starts again.
+`planning/commit.py` says what that takes. It runs in this worker's memory, with no transaction
+open, and one transaction then saves it all. So if the worker dies, the next one simply starts
+again.
 """
 
 import asyncio

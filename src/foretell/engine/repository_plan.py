@@ -36,7 +36,7 @@ class ConcludedCommit:
 
 
 class RepositorySteps(Protocol):
-    """Plans a pull request with its repository's own inventory. `gate/server.py` implements it.
+    """Plans a pull request with its repository's own inventory. `planning/server.py` implements it.
 
     The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
     """

@@ -7,11 +7,11 @@ from functools import partial
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.gate.approvers import check_environments
 from foretell.merges.approvals import Requirements
 from foretell.merges.protection import Protection
 from foretell.merges.stacks import MergedRepository, MergedTarget
 from foretell.model.approvers import ApproverRule, TeamMembers
+from foretell.planning.approvers import check_environments
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,7 +103,7 @@ class Assumption:
 def make_answer(**settings: object) -> str:
     """Return settings as JSON: keys of `discovery`, or of the config of the doubt's target.
 
-    `gate/answers.py` puts each in its place in the inventory.
+    `planning/answers.py` puts each in its place in the inventory.
     """
     return json.dumps(settings)
 

@@ -16,9 +16,9 @@ from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.redelivery import keep_redelivering
 from foretell.forges.registry import make_reporters
-from foretell.gate.server import PullRequestSteps
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
+from foretell.planning.server import PullRequestSteps
 from foretell.policy.opa import Opa
 from foretell.server.metrics import create_series, record_github_failure
 from foretell.server.store.postgres import open_database, open_store

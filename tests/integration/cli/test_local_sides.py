@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.gate.change import PlannedChange
-from foretell.gate.local import read_local_change
+from foretell.planning.change import PlannedChange
+from foretell.planning.local import read_local_change
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 from tests.support.git import commit_files, run_git, write_files

@@ -58,7 +58,7 @@ def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branch
 
 @pytest.fixture(autouse=True)
 async def sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Skip the second that a sandbox takes to start. `tests/real/gate/test_gate.py` uses one."""
+    """Skip the second that a sandbox takes to start. `test_untrusted_head.py` uses one."""
     async with agent_tools() as tools:
         monkeypatch.setattr(plan_comment, "_make_sandbox", lambda: nullcontext(tools.isolation))
 

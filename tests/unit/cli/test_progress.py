@@ -6,7 +6,7 @@ import time
 import pytest
 
 from foretell.cli.progress import show_progress
-from foretell.gate.planner import sum_progress
+from foretell.planning.planner import sum_progress
 from foretell.system.program_log import describe_activity, report_activity
 
 

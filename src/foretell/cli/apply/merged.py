@@ -17,7 +17,6 @@ from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import JobTrigger, retry_request
 from foretell.forges.registry import open_repository
-from foretell.gate.local import locate_inventory, read_origin
 from foretell.merges.comments import summarize_outcomes
 from foretell.merges.finder import Merge, MergeFinder
 from foretell.merges.records import RecordSigner
@@ -25,6 +24,7 @@ from foretell.merges.resume import identify_job
 from foretell.merges.run import ApplyRun
 from foretell.merges.schedule import StackProgress, choose_apply_exit_code
 from foretell.merges.stacks import MergedRepository, StackApplier
+from foretell.planning.local import locate_inventory, read_origin
 from foretell.system.git.changes import list_ancestors
 from foretell.system.settings import make_agent_settings, read_settings
 from foretell.terraform.execution.operations import RunControl

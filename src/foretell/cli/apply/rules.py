@@ -19,13 +19,13 @@ from foretell.engine.local import open_runner
 from foretell.engine.submit import Submission, make_plan
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError
-from foretell.gate.local import read_origin
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
 from foretell.model.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
 from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
+from foretell.planning.local import read_origin
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, safe_join

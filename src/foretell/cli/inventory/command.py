@@ -13,7 +13,6 @@ from foretell.cli.inventory import discover, import_argocd, schema
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
 from foretell.cli.repository import add_discovered_items, discover_work_tree
 from foretell.errors import InvalidRequest, NotFound, Problem
-from foretell.gate.approvers import check_approvers
 from foretell.inventory.load import (
     DeploymentTargets,
     LoadedInventory,
@@ -23,6 +22,7 @@ from foretell.inventory.load import (
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.ignore_rules import check_jq
 from foretell.model.inventory import Inventory
+from foretell.planning.approvers import check_approvers
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
 from foretell.text.wording import pluralize

@@ -14,9 +14,9 @@ from foretell.discovery.answers import format_answer, merge_answers
 from foretell.discovery.inventory import is_enabled
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.target import DiscoveredTarget
-from foretell.gate.local import locate_inventory
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.planning.local import locate_inventory
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump

@@ -18,7 +18,6 @@ from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.gate.planner import Planner
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.affected import AffectedApplication, CommitRange
 from foretell.kubernetes.argocd.application import ApplicationSummary
@@ -35,6 +34,7 @@ from foretell.model.plan import PlanRequest
 from foretell.model.result import Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
+from foretell.planning.planner import Planner
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_branch, list_changed_files, read_origin_url
 from foretell.system.settings import read_settings

@@ -17,14 +17,14 @@ from foretell.engine.agent.registry import has_plugin_agents
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
-from foretell.gate.local import locate_inventory, make_missing_inventory_error, read_origin
-from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Source
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import list_rules
+from foretell.planning.local import locate_inventory, make_missing_inventory_error, read_origin
+from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents

@@ -10,15 +10,15 @@ from foretell.cli.log import show_warnings
 from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest, ProgramUnusable
-from foretell.gate.change import PlannedChange
-from foretell.gate.commit import plan_commit
-from foretell.gate.local import name_version, read_local_change
-from foretell.gate.planner import Planner
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import list_rules
+from foretell.planning.change import PlannedChange
+from foretell.planning.commit import plan_commit
+from foretell.planning.local import name_version, read_local_change
+from foretell.planning.planner import Planner
 from foretell.policy.validator import Validator
 from foretell.report.diff_context import find_results_to_fetch, with_context_lines
 from foretell.system.sandbox import Isolation

@@ -16,8 +16,8 @@ from foretell.cli.repository import describe_scope
 from foretell.errors import Forbidden
 from foretell.forges.pipeline import AttachRecord, PullRequestClient, publish_report, retry_request
 from foretell.forges.registry import open_pull_request
-from foretell.gate.local import locate_inventory
 from foretell.model.commit import CommitReport
+from foretell.planning.local import locate_inventory
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps, has_errors
 from foretell.system.agent_settings import AgentSettings

@@ -1,6 +1,6 @@
 """Say what the sources of a row do with the changed files, and which owners can't be followed.
 
-`gate/assumptions.py` uses that to render those files by other means.
+`planning/assumptions.py` uses that to render those files by other means.
 """
 
 import os

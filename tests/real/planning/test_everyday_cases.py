@@ -46,7 +46,7 @@ async def test_a_crash_outside_of_a_target_replaces_the_comment(shop: Shop) -> N
     def crash(*_: object, **__: object) -> None:
         raise KeyError(CANARY)
 
-    shop.monkeypatch.setattr("foretell.gate.commit.assess_risk", crash)
+    shop.monkeypatch.setattr("foretell.planning.commit.assess_risk", crash)
     run = await shop.plan_pull_request(shop.propose(write_helm(APPS), write_helm(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
     assert BUG_NOTICE in run.comment

@@ -11,8 +11,6 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
-from foretell.gate.blocking import mark_blocking_files
-from foretell.gate.other_files import excuse_other_files
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import ChangedFile
@@ -20,6 +18,8 @@ from foretell.model.context import Source
 from foretell.model.doubt import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
+from foretell.planning.blocking import mark_blocking_files
+from foretell.planning.other_files import excuse_other_files
 from foretell.system.reads import Changes
 from foretell.text.nested import get_map
 

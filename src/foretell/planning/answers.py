@@ -19,10 +19,10 @@ from foretell.discovery.answers import (
 from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
-from foretell.gate.change import PlannedChange
 from foretell.model.commit import InventoryAnswers
 from foretell.model.doubt import REMARKS, Doubt, is_unknown
 from foretell.model.rollup import TargetRollup
+from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
 from foretell.text.nested import get_map
 

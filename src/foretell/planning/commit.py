@@ -11,13 +11,13 @@ comment. `forges/pipeline.py` posts it in a pipeline, and `forges/github/reporte
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.gate.answers import collect_answers
-from foretell.gate.assumptions import Assumer, remove_unproven_targets, remove_unused_defaults
-from foretell.gate.change import PlannedChange
-from foretell.gate.planner import Planner
-from foretell.gate.reverts import excuse_reverts
 from foretell.model.commit import CommitReport
 from foretell.model.summary import PlanReport
+from foretell.planning.answers import collect_answers
+from foretell.planning.assumptions import Assumer, remove_unproven_targets, remove_unused_defaults
+from foretell.planning.change import PlannedChange
+from foretell.planning.planner import Planner
+from foretell.planning.reverts import excuse_reverts
 from foretell.report.risk import assess_risk
 
 

@@ -9,9 +9,9 @@ import pytest
 from foretell.engine import conclude
 from foretell.engine.repository_plan import FirstRound
 from foretell.errors import MachineFailure, Unavailable
-from foretell.gate.server import PullRequestSteps
 from foretell.kubernetes.agent import KubernetesAgent
 from foretell.model.context import DispatchContext
+from foretell.planning.server import PullRequestSteps
 from tests.support.canary import assert_absent
 from tests.support.everyday.argocd_files import (
     APP,

@@ -24,8 +24,6 @@ from foretell.discovery.revisions import (
 )
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
-from foretell.gate.approvers import check_approvers, list_weakenings
-from foretell.gate.change import PlannedChange
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -33,6 +31,8 @@ from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Source
 from foretell.model.inventory import CompareSettings, Inventory, InventoryKind
+from foretell.planning.approvers import check_approvers, list_weakenings
+from foretell.planning.change import PlannedChange
 from foretell.system.reads import Changes
 from foretell.text.wording import join_names
 

@@ -12,8 +12,6 @@ from pathlib import Path
 
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
-from foretell.gate.change import PlannedChange
-from foretell.gate.planner import Planner
 from foretell.model.context import Source
 from foretell.model.doubt import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
@@ -21,6 +19,8 @@ from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
+from foretell.planning.change import PlannedChange
+from foretell.planning.planner import Planner
 from foretell.system.git.changes import (
     is_shallow,
     list_ancestors,

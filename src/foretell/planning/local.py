@@ -25,11 +25,11 @@ from foretell.discovery.revisions import (
 )
 from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.gate.approvers import check_approvers, list_weakenings
-from foretell.gate.change import PlannedChange
 from foretell.inventory.load import load_inventory
 from foretell.model.commit import CommitReport
 from foretell.model.context import Source
+from foretell.planning.approvers import check_approvers, list_weakenings
+from foretell.planning.change import PlannedChange
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,

@@ -26,10 +26,6 @@ from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.assumptions import confirm_sources, describe_sources
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.store.rows import PlanInputs
-from foretell.gate.change import PlannedChange
-from foretell.gate.chart_defaults import find_unused_defaults
-from foretell.gate.other_repositories import find_foreign_files
-from foretell.gate.planner import Planner
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
@@ -45,6 +41,10 @@ from foretell.model.rollup import (
     select_affected,
 )
 from foretell.model.summary import PlanReport, summarize
+from foretell.planning.change import PlannedChange
+from foretell.planning.chart_defaults import find_unused_defaults
+from foretell.planning.other_repositories import find_foreign_files
+from foretell.planning.planner import Planner
 from foretell.reasons import Reason
 from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import fails_on_assumption, is_blocked

@@ -16,14 +16,14 @@ from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
-from foretell.gate.change import PlannedChange
-from foretell.gate.commit import conclude_commit
-from foretell.gate.planner import Planner
-from foretell.gate.pull_request import PullRequestFiles, read_pull_request
 from foretell.model.context import Source, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
 from foretell.model.revision import is_commit_id, is_same_commit, require_commit
+from foretell.planning.change import PlannedChange
+from foretell.planning.commit import conclude_commit
+from foretell.planning.planner import Planner
+from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
