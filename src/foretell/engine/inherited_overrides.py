@@ -11,7 +11,7 @@ merge group. Such a plan inherits an earlier override if two digests match:
 
 A merge group also has the files of other pull requests, so only its denial digest can match. In
 exchange, the override must be in effect on the exact head that was queued. A pipeline's
-overrides are in `merges/overrides.py`.
+overrides are in `approvals/overrides.py`.
 """
 
 import re

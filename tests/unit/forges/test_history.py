@@ -3,6 +3,7 @@
 import httpx
 import pytest
 
+from foretell.approvals.records import PlanRecord, RecordSigner
 from foretell.errors import Forbidden
 from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.history import GiteaHistory
@@ -14,7 +15,6 @@ from foretell.forges.gitlab.ci import GitlabProject
 from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.pipeline import JobTrigger
-from foretell.merges.records import PlanRecord, RecordSigner
 from foretell.model.pull_request import Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter

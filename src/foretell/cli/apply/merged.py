@@ -9,6 +9,13 @@ from pathlib import Path
 
 import typer
 
+from foretell.approvals.comments import summarize_outcomes
+from foretell.approvals.finder import Merge, MergeFinder
+from foretell.approvals.records import RecordSigner
+from foretell.approvals.resume import identify_job
+from foretell.approvals.run import ApplyRun
+from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
+from foretell.approvals.stacks import MergedRepository, StackApplier
 from foretell.cli.log import show_warnings
 from foretell.cli.repository import describe_scope
 from foretell.cli.runner import log
@@ -17,13 +24,6 @@ from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import JobTrigger, retry_request
 from foretell.forges.registry import open_repository
-from foretell.merges.comments import summarize_outcomes
-from foretell.merges.finder import Merge, MergeFinder
-from foretell.merges.records import RecordSigner
-from foretell.merges.resume import identify_job
-from foretell.merges.run import ApplyRun
-from foretell.merges.schedule import StackProgress, choose_apply_exit_code
-from foretell.merges.stacks import MergedRepository, StackApplier
 from foretell.planning.local import locate_inventory, read_origin
 from foretell.system.git.changes import list_ancestors
 from foretell.system.settings import make_agent_settings, read_settings

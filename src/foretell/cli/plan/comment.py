@@ -143,7 +143,7 @@ async def plan_job(
         report = replace(report, plans=plans, risk=Risk.BLOCKED)
 
     if report.risk is Risk.BLOCKED:
-        from foretell.merges.overrides import digest_change  # slow to import
+        from foretell.approvals.overrides import digest_change  # slow to import
 
         report = replace(report, change_digest=digest_change(changes, job.ref.sha))
     return replace(report, base=base.revision, files_url=job.files_url, approvers=change.approvers)

@@ -77,9 +77,9 @@ class _Publisher:
         self, report: CommitReport, settings: AgentSettings, clone: Path
     ) -> int:
         # These are slow to import.
-        from foretell.merges import overrides
-        from foretell.merges.conversation import Conversation
-        from foretell.merges.plan_record import sign_plans
+        from foretell.approvals import overrides
+        from foretell.approvals.conversation import Conversation
+        from foretell.approvals.plan_record import sign_plans
         from foretell.terraform.local.side import read_repository_key
 
         cutoff = SystemClock().now() - timedelta(settings.get(TerraformSettings).approval_days)

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
+from foretell.approvals.conversation import Conversation
+from foretell.approvals.records import OverrideOffer
 from foretell.forges.pipeline import PullRequestClient, retry_request
-from foretell.merges.conversation import Conversation
-from foretell.merges.records import OverrideOffer
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.override import Override, PlanOverride

@@ -7,6 +7,15 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from foretell.approvals.protection import StackIdentity
+from foretell.approvals.schedule import (
+    Graph,
+    ShownPlan,
+    StackProgress,
+    StackState,
+    format_stack_name,
+    name_stacks,
+)
 from foretell.discovery.revisions import (
     RepositoryOrigin,
     RepositoryRevision,
@@ -22,15 +31,6 @@ from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory
-from foretell.merges.protection import StackIdentity
-from foretell.merges.schedule import (
-    Graph,
-    ShownPlan,
-    StackProgress,
-    StackState,
-    format_stack_name,
-    name_stacks,
-)
 from foretell.model.approvers import ApproverRule
 from foretell.model.context import DispatchContext, Source
 from foretell.model.inventory import Policy

@@ -14,12 +14,12 @@ from typing import Final
 
 from msgspec import structs
 
+from foretell.approvals.conversation import Conversation
+from foretell.approvals.decisions import explain_void_review, list_standing_reviews
+from foretell.approvals.records import PlanRecord, RecordSigner, measure_record, shrink_record
+from foretell.approvals.schedule import format_stack_name, name_stacks
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord, retry_request
-from foretell.merges.approvals import explain_void_review, list_standing_reviews
-from foretell.merges.conversation import Conversation
-from foretell.merges.records import PlanRecord, RecordSigner, measure_record, shrink_record
-from foretell.merges.schedule import format_stack_name, name_stacks
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request import PullRequestComment, ReviewState, Vote

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from foretell.approvals.protection import Protection, StackIdentity
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
-from foretell.merges.protection import Protection, StackIdentity
 from foretell.model.approvers import ApproverRule, describe_weakenings
 from foretell.terraform.graph.expressions import UNKNOWN
 

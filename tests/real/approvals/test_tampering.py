@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
+from foretell.approvals.comments import WaitingPlan, format_plan_comment
+from foretell.approvals.decisions import Approvals, Discussion, make_code
+from foretell.approvals.finder import MergeFinder
+from foretell.approvals.records import Approval, PlanRecord, RecordSigner
+from foretell.approvals.schedule import ShownPlan
 from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.ci import open_repository
 from foretell.forges.pipeline import RepositoryClient
-from foretell.merges.approvals import Approvals, Discussion, make_code
-from foretell.merges.comments import WaitingPlan, format_plan_comment
-from foretell.merges.finder import MergeFinder
-from foretell.merges.records import Approval, PlanRecord, RecordSigner
-from foretell.merges.schedule import ShownPlan
 from foretell.model.pull_request import MergedPullRequest
 from foretell.system.settings import Settings
 from foretell.terraform.plan.fingerprint import PlanDigests

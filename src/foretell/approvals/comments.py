@@ -5,9 +5,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from foretell.merges.approvals import make_code
-from foretell.merges.records import ApplyRecord, Approval, PostedPlans, RecordSigner, measure_record
-from foretell.merges.schedule import ShownPlan, StackProgress, StackState, format_stack_name
+from foretell.approvals.decisions import make_code
+from foretell.approvals.records import (
+    ApplyRecord,
+    Approval,
+    PostedPlans,
+    RecordSigner,
+    measure_record,
+)
+from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines

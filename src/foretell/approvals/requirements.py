@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from foretell.approvals.decisions import Requirements
+from foretell.approvals.protection import Protection
+from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.merges.approvals import Requirements
-from foretell.merges.protection import Protection
-from foretell.merges.stacks import MergedRepository, MergedTarget
 from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.planning.approvers import check_environments
 

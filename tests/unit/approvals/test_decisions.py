@@ -8,26 +8,26 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import structs
 
-from foretell.merges.approvals import (
+from foretell.approvals.comments import (
+    WaitingPlan,
+    format_plan_comment,
+    format_progress_comment,
+    group_plans,
+)
+from foretell.approvals.decisions import (
     Approvals,
     Discussion,
     Requirements,
     read_approvals,
     select_unfinished,
 )
-from foretell.merges.comments import (
-    WaitingPlan,
-    format_plan_comment,
-    format_progress_comment,
-    group_plans,
-)
-from foretell.merges.plan_record import (
+from foretell.approvals.plan_record import (
     _find_stacks,
     attach_plan_record,
     continue_record,
     find_same_plans,
 )
-from foretell.merges.records import (
+from foretell.approvals.records import (
     ApplyRecord,
     Approval,
     FailedApply,
@@ -35,7 +35,7 @@ from foretell.merges.records import (
     RecordSigner,
     shrink_progress,
 )
-from foretell.merges.schedule import (
+from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,

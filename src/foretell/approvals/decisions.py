@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import structs
 
-from foretell.merges.records import (
+from foretell.approvals.records import (
     ApplyRecord,
     Approval,
     FailedApply,

@@ -7,21 +7,18 @@ from functools import partial
 from secrets import token_hex
 from typing import Final, TypeVar
 
-from foretell.errors import ForetellError
-from foretell.forges.comment import CommentWriter
-from foretell.forges.pipeline import RepositoryClient, retry_request
-from foretell.merges.approvals import make_code
-from foretell.merges.comments import (
+from foretell.approvals.comments import (
     WaitingPlan,
     format_plan_comment,
     format_progress_comment,
     group_plans,
     shorten_error,
 )
-from foretell.merges.finder import Merge
-from foretell.merges.records import ApplyRecord, Approval, FailedApply, shrink_progress
-from foretell.merges.resume import ApplyJob
-from foretell.merges.schedule import (
+from foretell.approvals.decisions import make_code
+from foretell.approvals.finder import Merge
+from foretell.approvals.records import ApplyRecord, Approval, FailedApply, shrink_progress
+from foretell.approvals.resume import ApplyJob
+from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
@@ -31,7 +28,10 @@ from foretell.merges.schedule import (
     order_by_rank,
     sort_stacks,
 )
-from foretell.merges.stacks import MergedTarget
+from foretell.approvals.stacks import MergedTarget
+from foretell.errors import ForetellError
+from foretell.forges.comment import CommentWriter
+from foretell.forges.pipeline import RepositoryClient, retry_request
 from foretell.model.digest import digest
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.terraform.execution.approved import ApplyPermit

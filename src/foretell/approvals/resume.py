@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from foretell.approvals.records import FailedApply
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import JobTrigger, retry_request
-from foretell.merges.records import FailedApply
 from foretell.model.pull_request import MergedPullRequest
 
 _APPLY_COMMAND: Final = re.compile(r"(?im)^[ `/]*+foretell apply[ `\r]*+$")

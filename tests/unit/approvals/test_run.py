@@ -14,22 +14,22 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from foretell.errors import Forbidden, InvalidRequest
-from foretell.forges.history import BranchTip
-from foretell.forges.pipeline import JobTrigger
-from foretell.merges.finder import MergeFinder
-from foretell.merges.protection import StackIdentity
-from foretell.merges.records import PlanRecord, RecordSigner
-from foretell.merges.resume import identify_job
-from foretell.merges.run import ApplyRun
-from foretell.merges.schedule import (
+from foretell.approvals.finder import MergeFinder
+from foretell.approvals.protection import StackIdentity
+from foretell.approvals.records import PlanRecord, RecordSigner
+from foretell.approvals.resume import identify_job
+from foretell.approvals.run import ApplyRun
+from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
     order_by_rank,
     sort_stacks,
 )
-from foretell.merges.stacks import ComparedStacks, describe_result
+from foretell.approvals.stacks import ComparedStacks, describe_result
+from foretell.errors import Forbidden, InvalidRequest
+from foretell.forges.history import BranchTip
+from foretell.forges.pipeline import JobTrigger
 from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request import (
     CommentReaction,

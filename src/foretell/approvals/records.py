@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from foretell.merges.schedule import StackProgress
+from foretell.approvals.schedule import StackProgress
 from foretell.model.digest import digest_with_key
 from foretell.model.pull_request import PullRequestComment
 from foretell.report.markdown.escape import normalize_body

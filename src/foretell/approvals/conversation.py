@@ -6,10 +6,10 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
+from foretell.approvals.contributors import find_contributors
+from foretell.approvals.decisions import select_people
+from foretell.approvals.records import RecordSigner
 from foretell.forges.pipeline import PullRequestClient, retry_request
-from foretell.merges.approvals import select_people
-from foretell.merges.contributors import find_contributors
-from foretell.merges.records import RecordSigner
 from foretell.model.pull_request import CommentReaction, PullRequestComment, PullRequestReview
 
 

@@ -12,28 +12,28 @@ from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
-from foretell.errors import InvalidRequest
-from foretell.forges.history import BranchTip, MergeHistory
-from foretell.forges.pipeline import retry_request
-from foretell.merges.approvals import (
+from foretell.approvals.contributors import find_contributors
+from foretell.approvals.decisions import (
     Approvals,
     Discussion,
     find_overtakers,
     read_approvals,
     select_unfinished,
 )
-from foretell.merges.contributors import find_contributors
-from foretell.merges.protection import list_commits_before_merge
-from foretell.merges.records import FailedApply, RecordSigner
-from foretell.merges.requirements import RequirementsReader
-from foretell.merges.schedule import (
+from foretell.approvals.protection import list_commits_before_merge
+from foretell.approvals.records import FailedApply, RecordSigner
+from foretell.approvals.requirements import RequirementsReader
+from foretell.approvals.schedule import (
     Graph,
     StackProgress,
     StackState,
     format_stack_name,
     list_reachable,
 )
-from foretell.merges.stacks import ComparedStacks, MergedRepository, MergedTarget
+from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
+from foretell.errors import InvalidRequest
+from foretell.forges.history import BranchTip, MergeHistory
+from foretell.forges.pipeline import retry_request
 from foretell.model.pull_request import CommentReaction, MergedPullRequest
 from foretell.system.git.changes import (
     find_merge_base,
