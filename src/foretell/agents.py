@@ -12,7 +12,7 @@ from foretell.kubernetes.agent import (
     compare_manifests,
 )
 from foretell.model.context import DispatchContext, Side
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
@@ -40,10 +40,10 @@ __all__ = [
     "AgentUnavailable",
     "ConfigReader",
     "ConfiguredSide",
+    "Diagnostic",
     "DiffConfig",
     "DispatchContext",
     "Done",
-    "Doubt",
     "Finding",
     "InvocationId",
     "JsonObject",

@@ -162,31 +162,31 @@ class MissingPath(AgentRejected):
 
 
 class NotRenderable(AgentRejected):
-    """A source may be valid, but can't be rendered here. Its changes are unknown, for `doubt`."""
+    """A source may be valid, but can't be rendered here, so its changes are unknown."""
 
-    doubt = Reason.UNSUPPORTED
+    diagnostic_reason = Reason.UNSUPPORTED
     answer = ""
-    """As in `Doubt`."""
+    """As in `Diagnostic`."""
 
     def __init__(
         self,
         message: str,
-        doubt: Reason | None = None,
+        diagnostic_reason: Reason | None = None,
         *,
         reason: str | None = None,
         answer: str = "",
     ) -> None:
         super().__init__(message, reason=reason)
         self.answer = answer
-        if doubt is not None:
-            self.doubt = doubt
+        if diagnostic_reason is not None:
+            self.diagnostic_reason = diagnostic_reason
 
 
 class AmbiguousYaml(NotRenderable):
     """A deployer may read other values from a text than Foretell does."""
 
     reason = "ambiguous"
-    doubt = Reason.ODD_YAML
+    diagnostic_reason = Reason.ODD_YAML
 
     @classmethod
     def at(cls, location: str, construct: str) -> Self:

@@ -1,6 +1,6 @@
-"""The reasons why Foretell can be in doubt about a change.
+"""The reason codes of diagnostics.
 
-`model/doubt.py` says what each kind of reason does to a plan. The reasons are here, below the
+`model/diagnostic.py` says what each kind of reason does to a plan. The reasons are here, below the
 errors, because an error can carry one. docs/reference/unknown.md is generated from their
 docstrings, which have three paragraphs: what it means, an example, and one thing to do.
 """

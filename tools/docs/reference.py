@@ -27,7 +27,7 @@ from foretell.inventory.json_schema import (
     read_docstrings,
 )
 from foretell.inventory.load.schema import InventoryModel
-from foretell.model.doubt import ASSUMPTIONS, REMARKS
+from foretell.model.diagnostic import ASSUMPTIONS, REMARKS
 from foretell.model.finding import Check
 from foretell.reasons import Reason
 from foretell.system.settings import PREFIX, Settings

@@ -47,9 +47,10 @@ class _Render:
 
     def list_problems(self) -> Iterator[str]:
         yield from filter(None, [self.done.failure])
-        for doubt in self.done.doubts:
-            if doubt.hides_objects and doubt.reason is not Reason.NEW_ERROR:
-                yield f"no render{doubt.subject and ' for '}{doubt.subject}: {doubt.detail}"
+        for diagnostic in self.done.diagnostics:
+            if diagnostic.hides_objects and diagnostic.reason is not Reason.NEW_ERROR:
+                subject = f" for {diagnostic.subject}" if diagnostic.subject else ""
+                yield f"no render{subject}: {diagnostic.detail}"
 
 
 def render(

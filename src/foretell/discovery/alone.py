@@ -22,7 +22,7 @@ from foretell.engine.assumptions import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.model.doubt import Assumption, AssumptionKind, make_answer
+from foretell.model.diagnostic import Assumption, AssumptionKind, make_answer
 from foretell.model.names import TargetNames, is_collection
 from foretell.model.result import SourceUse
 from foretell.model.rollup import ASSUMED

@@ -98,10 +98,10 @@ def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> 
     """Yield the reasons not to plan a Terraform target, each with what to do about it."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
     folder = target.path or "the top folder"
-    for doubt in target.variant.doubts:
-        if config.keys().isdisjoint(doubt.keys):
+    for entry in target.variant.questions:
+        if config.keys().isdisjoint(entry.keys):
             answer = _explain_how_to_answer(target, settings)
-            yield f"Foretell can't tell how to plan {folder}. {doubt.question} {answer}"
+            yield f"Foretell can't tell how to plan {folder}. {entry.question} {answer}"
     if is_denied_credentials(target, settings):
         yield (
             f"{folder} would get the credentials of {target.environment}, but the target branch "

@@ -50,7 +50,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.context import Source, merge_config
-from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
 from foretell.system.tree import safe_join_tree

@@ -43,7 +43,7 @@ def format_starter_inventory(repository: DiscoveredRepository, schema_file: str)
 
 
 def _format_apps(repository: DiscoveredRepository) -> list[str]:
-    """Return the lines that CI runs, and as comments the guesses, the doubtful ones first."""
+    """Return the lines that CI runs, and as comments the guesses, the uncertain ones first."""
     found = repository.found
     guesses: dict[str, Any] = {}
     for question in found.questions:
@@ -60,5 +60,5 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     for answer in islice(guesses.values(), _MAX_GUESSES):
         lines.append(f"    # {format_answer(answer)[-1].lstrip()}")
     if len(guesses) > _MAX_GUESSES:
-        lines.append("    # A report offers the line for any other path that it has doubts about.")
+        lines.append("    # A report offers the line for any other path that is ambiguous.")
     return lines

@@ -28,7 +28,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.model.doubt import AssumptionKind, make_answer
+from foretell.model.diagnostic import AssumptionKind, make_answer
 from foretell.model.result import SourceUse
 from foretell.text.globs import matches_any
 from foretell.text.paths import join

@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from foretell.engine.store.rows import FinalStatus
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import (
+from foretell.model.diagnostic import (
     Assumption,
     AssumptionKind,
-    Doubt,
-    describe_doubts,
+    Diagnostic,
+    describe_diagnostics,
     is_unknown,
     make_answer,
 )
@@ -29,7 +29,7 @@ _NOT_RENDERED = KindResult(Kind("manifest"), "", "", has_changes=None)
 
 
 def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> Done | FinalStatus:
-    """Return an agent's response with the target's assumption as a doubt, if it has one."""
+    """Return an agent's response with the target's assumption as a diagnostic, if it has one."""
     assumption = context.assumption
     if assumption is None:
         return response
@@ -47,18 +47,18 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
         return replace(_assume(done, assumption, context), parts=parts)
     # Discovery has chosen this target, and its parts have real owners.
     if done.failure:
-        needs_doubt = not context.has_mandatory_rules  # otherwise, the error stays an error
+        needs_diagnostic = not context.has_mandatory_rules  # otherwise, the error stays an error
     else:
-        needs_doubt = any(result.resources for result in done.results)
-    return _assume(done, assumption, context) if needs_doubt else response
+        needs_diagnostic = any(result.resources for result in done.results)
+    return _assume(done, assumption, context) if needs_diagnostic else response
 
 
 def _remark_on_defaults(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:
     """The defaults are a real use of a chart, so their errors and findings count."""
     if not (isinstance(response, Done) and response.is_affected):
         return response
-    doubt = Doubt(Reason.DEFAULT_VALUES, assumption.detail, is_standing=True)
-    return replace(response, doubts=(*response.doubts, doubt))
+    diagnostic = Diagnostic(Reason.DEFAULT_VALUES, assumption.detail, is_standing=True)
+    return replace(response, diagnostics=(*response.diagnostics, diagnostic))
 
 
 def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Done:
@@ -72,27 +72,27 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         owners = [use for use in done.uses if use.has_other_source and use.owner]
         detail = describe_sources(owners) if owners else assumption.detail
         answer = confirm_sources(owners) if owners else assumption.answer
-        doubt = Doubt(Reason.ASSUMED_SOURCE, detail, answer=answer)
+        diagnostic = Diagnostic(Reason.ASSUMED_SOURCE, detail, answer=answer)
     else:
         is_in_both_revisions = bool(context.current and context.proposed)
         # An unplanned source is only shown because of this change, so its note isn't folded away.
         is_unplanned = assumption.kind is AssumptionKind.UNPLANNED_SOURCE
-        doubt = Doubt(
+        diagnostic = Diagnostic(
             Reason.RENDERED_ALONE,
             assumption.detail,
             is_standing=is_in_both_revisions and not is_unplanned,
             answer=assumption.answer,
         )
-    return replace(done, doubts=(*done.doubts, doubt), is_input_complete=False)
+    return replace(done, diagnostics=(*done.diagnostics, diagnostic), is_input_complete=False)
 
 
 def _excuse_failure(done: Done) -> Done:
     """Make an error unknown, because the source's real owner may provide what it lacks."""
-    doubts = done.doubts
-    if not is_unknown(doubts):
-        doubts += (Doubt(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
+    diagnostics = done.diagnostics
+    if not is_unknown(diagnostics):
+        diagnostics += (Diagnostic(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
     results = [replace(result, has_changes=result.has_changes or None) for result in done.results]
-    return replace(done, results=tuple(results), doubts=doubts, failure="", notes=())
+    return replace(done, results=tuple(results), diagnostics=diagnostics, failure="", notes=())
 
 
 def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
@@ -101,7 +101,9 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     if severity is None:
         return done
 
-    errors = describe_doubts(doubt for doubt in done.doubts if doubt.is_certain)
+    errors = describe_diagnostics(
+        diagnostic for diagnostic in done.diagnostics if diagnostic.is_certain
+    )
     findings = [Finding(severity, Check.RENDER_ERROR.value, "", "", error) for error in errors]
 
     first, *others = done.results

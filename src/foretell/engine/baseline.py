@@ -10,7 +10,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.engine.store.pull_requests import Forge
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext, TargetBranch
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.result import VALUES, Done
 from foretell.model.revision import Baseline, ComparedRevisions, is_same_commit
@@ -71,7 +71,9 @@ def _choose_baseline(
     return Baseline.DEPLOYED, context.current.version.tag
 
 
-def _explain_foreign_changes(compared: ComparedRevisions, context: DispatchContext) -> list[Doubt]:
+def _explain_foreign_changes(
+    compared: ComparedRevisions, context: DispatchContext
+) -> list[Diagnostic]:
     branch, head = context.target_branch, context.head
     if not (branch and head and is_same_commit(compared.proposed_commit, head.sha)):
         return []
@@ -82,21 +84,21 @@ def _explain_foreign_changes(compared: ComparedRevisions, context: DispatchConte
             f"the branch is behind {branch.name}, so what was merged since it started is missing "
             f"from this plan, and can show as undone. Merge {branch.name} into it, or rebase it"
         )
-        notes.append(Doubt(Reason.BEHIND, detail))
+        notes.append(Diagnostic(Reason.BEHIND, detail))
     up_to_date = (newest_planned, branch.tip, compared.proposed_commit)
     if compared.baseline is Baseline.DEPLOYED and compared.current_commit not in ("", *up_to_date):
         detail = (
             f"the deployed version {abbreviate_hashes(compared.version)} isn't the newest commit "
             f"of {branch.name}, so the diff includes any changes that are merged but not deployed"
         )
-        notes.append(Doubt(Reason.NOT_DEPLOYED, detail))
+        notes.append(Diagnostic(Reason.NOT_DEPLOYED, detail))
     return notes
 
 
-def _add_to_outcome(done: Done, compared: ComparedRevisions, notes: list[Doubt]) -> Done:
+def _add_to_outcome(done: Done, compared: ComparedRevisions, notes: list[Diagnostic]) -> Done:
     results = [result for result in done.results if result.kind != VALUES]
     if all(result.has_changes is False for result in results):
         notes = [note for note in notes if note.reason is not Reason.NOT_DEPLOYED]
     if not (notes and done.is_affected):
         return replace(done, compared=compared)
-    return replace(done, compared=compared, doubts=(*notes, *done.doubts))
+    return replace(done, compared=compared, diagnostics=(*notes, *done.diagnostics))

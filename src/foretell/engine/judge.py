@@ -48,10 +48,10 @@ async def judge_response(
     judged_parts = []
     for part in parts:
         done = _amend_findings(part.done, part.resource.identifier, context.amendments)
-        verdicts = (*judge_findings(done.results, done.doubts), *part.verdicts)
+        verdicts = (*judge_findings(done.results, done.diagnostics), *part.verdicts)
         judged_parts.append(replace(part, done=done, verdicts=verdicts))
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
-    verdicts = (*judge_findings(done.results, done.doubts), *rule_verdicts)
+    verdicts = (*judge_findings(done.results, done.diagnostics), *rule_verdicts)
     return Judgment(done, verdicts, judged_parts)
 
 

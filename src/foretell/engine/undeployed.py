@@ -18,7 +18,7 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.store.rows import FinalStatus
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Doubt, is_unknown
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import UNRENDERED, Done, Invocation, KindResult, Status
@@ -119,7 +119,7 @@ def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
 
     The comparison is complete, which proves that the pull request doesn't affect those sources.
     """
-    reasons = {diagnostic.reason for diagnostic in outcome.doubts if _limits_rules(diagnostic)}
+    reasons = {diagnostic.reason for diagnostic in outcome.diagnostics if _limits_rules(diagnostic)}
     changed_objects = _list_changed_objects(compared)
     shows_whole_change = changed_objects and changed_objects <= _list_changed_objects(outcome)
     if reasons != {Reason.NOT_FETCHED} or not shows_whole_change:
@@ -127,11 +127,11 @@ def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
 
     diagnostics = [
         replace(diagnostic, is_standing=True) if _limits_rules(diagnostic) else diagnostic
-        for diagnostic in outcome.doubts
+        for diagnostic in outcome.diagnostics
     ]
     results = [result for result in outcome.results if result.kind != UNRENDERED]
     return replace(
-        outcome, results=tuple(results), doubts=tuple(diagnostics), is_input_complete=True
+        outcome, results=tuple(results), diagnostics=tuple(diagnostics), is_input_complete=True
     )
 
 
@@ -139,18 +139,20 @@ def _exempt(outcome: Done) -> Done:
     """Return the outcome with its diffs, but with nothing that blocks a check."""
     replaced_reasons = (Reason.NOT_DEPLOYED, Reason.NEW_ERROR)
     diagnostics = [
-        diagnostic for diagnostic in outcome.doubts if diagnostic.reason not in replaced_reasons
+        diagnostic
+        for diagnostic in outcome.diagnostics
+        if diagnostic.reason not in replaced_reasons
     ]
     if outcome.failure:
-        diagnostics.insert(0, Doubt(Reason.OLD_ERROR, outcome.failure))
+        diagnostics.insert(0, Diagnostic(Reason.OLD_ERROR, outcome.failure))
     if any(result.has_changes for result in outcome.results):
         detail = "merged, not yet deployed: the pull request doesn't cause these changes"
-        diagnostics.insert(0, Doubt(Reason.NOT_DEPLOYED, detail))
+        diagnostics.insert(0, Diagnostic(Reason.NOT_DEPLOYED, detail))
 
     return replace(
         outcome,
         results=tuple(replace(result, findings=()) for result in outcome.results),
-        doubts=tuple(diagnostics),
+        diagnostics=tuple(diagnostics),
         failure="",
         matches_target_branch=True,
     )
@@ -160,11 +162,11 @@ def _is_complete(compared: Done) -> bool:
     """Return whether a comparison with the target branch covers every affected object."""
     if not compared.is_affected:
         return True
-    is_limited = any(map(_limits_rules, compared.doubts))
+    is_limited = any(map(_limits_rules, compared.diagnostics))
     return compared.is_complete and not compared.failure and not is_limited
 
 
-def _limits_rules(diagnostic: Doubt) -> bool:
+def _limits_rules(diagnostic: Diagnostic) -> bool:
     """Return whether rules may get other objects than those that will be deployed."""
     return is_unknown([diagnostic]) or diagnostic.is_assumption
 

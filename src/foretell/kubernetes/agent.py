@@ -40,8 +40,13 @@ from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import encode
 from foretell.model.context import DispatchContext, Side
+from foretell.model.diagnostic import (
+    Diagnostic,
+    describe_diagnostics,
+    diagnose_no_changes,
+    is_unknown,
+)
 from foretell.model.digest import Key, derive_key_with_id, digest
-from foretell.model.doubt import Doubt, describe_doubts, doubt_no_changes, is_unknown
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
@@ -159,7 +164,7 @@ class ManifestDiff:
 
     result: KindResult
     warnings: tuple[str, ...] = ()
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
 
 
 async def compare_manifests(
@@ -317,13 +322,16 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    doubts = (*comparison.doubts, *owners.list_doubts())
+    diagnostics = (*comparison.diagnostics, *owners.list_diagnostics())
     if owners.changes_a_release:
         result = replace(result, has_changes=True)
-    elif is_unknown(doubts):
+    elif is_unknown(diagnostics):
         result = replace(result, has_changes=result.has_changes or None)
     warnings = collect_warnings(comparison, diff_config.subject)
-    masked = (replace(doubt, detail=secrets.mask_text(doubt.detail)) for doubt in doubts)
+    masked = (
+        replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
+        for diagnostic in diagnostics
+    )
     return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), tuple(masked))
 
 
@@ -405,24 +413,25 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
     return digest("inputs", encode([shared, inputs, secrets, deployments, revisions]))
 
 
-def apply_doubts(done: Done) -> Done:
-    """Return an outcome and its parts with what their doubts mean.
+def apply_diagnostics(done: Done) -> Done:
+    """Return an outcome and its parts with what their diagnostics mean.
 
-    A doubt can make the first result unknown, and an error that the change causes is a failure.
+    A diagnostic can make the first result unknown, and an error that the change causes is a
+    failure.
     """
     first, *others = done.results
-    doubts = list(dict.fromkeys(done.doubts))
-    if first.has_changes is False and not is_unknown(doubts):
-        doubts += doubt_no_changes(doubts)
-    if is_unknown(doubts):
+    diagnostics = list(dict.fromkeys(done.diagnostics))
+    if first.has_changes is False and not is_unknown(diagnostics):
+        diagnostics += diagnose_no_changes(diagnostics)
+    if is_unknown(diagnostics):
         first = replace(first, has_changes=first.has_changes or None)
-    errors = [doubt for doubt in doubts if doubt.reason is Reason.NEW_ERROR]
+    errors = [diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR]
     return replace(
         done,
         results=(first, *others),
-        doubts=tuple(doubts),
-        failure=done.failure or "; ".join(describe_doubts(errors)),
-        parts={name: apply_doubts(part) for name, part in done.parts.items()},
+        diagnostics=tuple(diagnostics),
+        failure=done.failure or "; ".join(describe_diagnostics(errors)),
+        parts={name: apply_diagnostics(part) for name, part in done.parts.items()},
     )
 
 
@@ -447,7 +456,7 @@ async def compare_target(
         warnings = (*warnings, TARGET_ADDED_NOTE)
     elif current is None:
         warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")
-    return Done((diff.result,), notes=warnings, doubts=diff.doubts)
+    return Done((diff.result,), notes=warnings, diagnostics=diff.diagnostics)
 
 
 class KubernetesAgent(Agent, Generic[C]):
@@ -512,7 +521,7 @@ class KubernetesAgent(Agent, Generic[C]):
                 if error.reason != AmbiguousYaml.reason:
                     raise
                 unknown = KindResult(MANIFEST, "", "", has_changes=None)
-                return Done((unknown,), doubts=(Doubt(Reason.ODD_YAML, error.message),))
+                return Done((unknown,), diagnostics=(Diagnostic(Reason.ODD_YAML, error.message),))
 
         sides.phases.begin("render")
         configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
@@ -521,7 +530,7 @@ class KubernetesAgent(Agent, Generic[C]):
             diff = await self._diffs.get_or_create(key, render_and_compare)
         else:
             diff = await render_and_compare()
-        return replace(apply_doubts(diff), phases=sides.phases.list_phases())
+        return replace(apply_diagnostics(diff), phases=sides.phases.list_phases())
 
     async def _resolve_config(
         self, side: Side | None, context: DispatchContext, error_prefix: str

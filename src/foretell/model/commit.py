@@ -90,7 +90,7 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class InventoryAnswers:
-    """The YAML that would end a report's doubts and questions, for the inventory at `path`.
+    """The YAML that resolves a report's diagnostics and questions, for the inventory at `path`.
 
     Unless it `is_needed`, it only ends remarks.
     """

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.model.doubt import Assumption, AssumptionKind
+from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     CLUSTER_LABEL,

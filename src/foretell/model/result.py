@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any, NewType
 
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import ABOUT_DESTINATION, Doubt, describe_doubts
+from foretell.model.diagnostic import ABOUT_DESTINATION, Diagnostic, describe_diagnostics
 from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
@@ -347,7 +347,7 @@ class SourceUse:
     paths: tuple[str, ...] = ()
     revision: str = ""
     namespace: str = ""
-    obstacle: Doubt | None = None
+    obstacle: Diagnostic | None = None
     missing_source: str = ""
     excluded_files: tuple[str, ...] = ()
     may_read_mirror: bool = False
@@ -397,7 +397,7 @@ class RemoteChange:
 
 def compare_remotes(
     current: Set[RemoteVersion], proposed: Set[RemoteVersion]
-) -> tuple[list[RemoteChange], list[Doubt]]:
+) -> tuple[list[RemoteChange], list[Diagnostic]]:
     """Return what changes in the versions that one owner fetches, and notes on those that move."""
     replaced = {item.url: item.version for item in sorted(current - proposed)}
     changes = []
@@ -408,7 +408,7 @@ def compare_remotes(
         detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
         if item not in current:
             detail += ", but can change after this plan"
-        notes.append(Doubt(Reason.REMARK, detail, is_standing=item in current))
+        notes.append(Diagnostic(Reason.REMARK, detail, is_standing=item in current))
     return changes, notes
 
 
@@ -421,10 +421,10 @@ class Evidence:
 
     failure: str = ""
     """Why the plan can't be applied. The results are still shown, and the target is errored."""
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     """Why a result is unknown, in whole or in part, and what was assumed."""
     notes: tuple[str, ...] = ()
-    """Other sentences for the report. They don't repeat a doubt."""
+    """Other sentences for the report. They don't repeat a diagnostic."""
     is_affected: bool = True
     """False if it's proven that both sides have the same inputs, so that nothing was rendered."""
     matches_target_branch: bool = False
@@ -479,13 +479,17 @@ class Done(Evidence):
 
     @property
     def message(self) -> str:
-        """The doubts that the change causes and the notes, one on each line, for the JSON."""
-        doubts = []
-        for doubt in self.doubts:
-            is_in_failure = doubt.reason is Reason.NEW_ERROR and bool(self.failure)
-            if not (doubt.is_standing or doubt.is_assumption or is_in_failure):
-                doubts.append(doubt)
-        lines = (*describe_doubts(doubts), *self.notes, *_describe_lost_contents(self.results))
+        """The diagnostics that the change causes and the notes, one on each line, for the JSON."""
+        diagnostics = []
+        for diagnostic in self.diagnostics:
+            is_in_failure = diagnostic.reason is Reason.NEW_ERROR and bool(self.failure)
+            if not (diagnostic.is_standing or diagnostic.is_assumption or is_in_failure):
+                diagnostics.append(diagnostic)
+        lines = (
+            *describe_diagnostics(diagnostics),
+            *self.notes,
+            *_describe_lost_contents(self.results),
+        )
         return join_notes(dict.fromkeys(lines))
 
     @property

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from foretell.errors import MachineFailure
 from foretell.model.context import AgentRef
-from foretell.model.doubt import Doubt, describe_doubts
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.names import TargetNames
 from foretell.model.override import PlanOverride
@@ -228,9 +228,13 @@ class TargetRollup:
         return sort_findings(finding for result in self.results for finding in result.findings)
 
     @property
-    def doubts(self) -> tuple[Doubt, ...]:
-        """Return the doubts of all agents."""
-        return tuple(doubt for agent in self.agents for doubt in agent.invocation.evidence.doubts)
+    def diagnostics(self) -> tuple[Diagnostic, ...]:
+        """Return the diagnostics of all agents."""
+        return tuple(
+            diagnostic
+            for agent in self.agents
+            for diagnostic in agent.invocation.evidence.diagnostics
+        )
 
     @property
     def names(self) -> TargetNames | None:
@@ -258,7 +262,11 @@ class TargetRollup:
     @property
     def assumptions(self) -> tuple[str, ...]:
         """Return a sentence for each assumption on which it was rendered."""
-        return tuple(describe_doubts(doubt for doubt in self.doubts if doubt.is_assumption))
+        return tuple(
+            describe_diagnostics(
+                diagnostic for diagnostic in self.diagnostics if diagnostic.is_assumption
+            )
+        )
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

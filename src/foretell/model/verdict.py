@@ -12,8 +12,8 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import DispatchContext
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.doubt import Doubt
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
@@ -211,7 +211,7 @@ def _document_to_dict(document: KindDocument) -> dict[str, Any]:
 
 
 def judge_findings(
-    results: Iterable[KindChanges], doubts: Iterable[Doubt] = ()
+    results: Iterable[KindChanges], diagnostics: Iterable[Diagnostic] = ()
 ) -> tuple[Verdict, ...]:
     """Return a mandatory denial for each check with a finding that fails. An admin can override.
 
@@ -219,7 +219,8 @@ def judge_findings(
     deny. The exception is an error that occurs with any deployer.
     """
     is_assumed = any(
-        doubt.is_assumption and doubt.reason is not Reason.REPAIRED for doubt in doubts
+        diagnostic.is_assumption and diagnostic.reason is not Reason.REPAIRED
+        for diagnostic in diagnostics
     )
 
     messages = defaultdict[str, list[str]](list)

@@ -1,7 +1,7 @@
-"""Collect the settings that would end a report's doubts, as one block of YAML (ADR 54).
+"""Collect the settings that would resolve a report's diagnostics, as one block of YAML (ADR 54).
 
-Whoever raises a doubt says which setting ends it. An agent doesn't know where the inventory keeps
-the config of a discovered target, so this module puts those keys in their place.
+Each diagnostic carries the setting that resolves it. An agent doesn't know where the inventory
+keeps the config of a discovered target, so this module puts those keys in their place.
 """
 
 import json
@@ -20,7 +20,7 @@ from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.model.commit import InventoryAnswers
-from foretell.model.doubt import REMARKS, Doubt, is_unknown
+from foretell.model.diagnostic import REMARKS, Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
@@ -41,16 +41,16 @@ def collect_answers(
     answers = [*(question.answer for question in change.questions), *map(_decode, for_files)]
     is_needed = any(answers)
     for rollup in targets:
-        for doubt in _list_warnings(rollup):
-            settings = list(filter(None, _list_settings(rollup, doubt)))
-            is_needed |= bool(settings) and not doubt.is_standing
+        for diagnostic in _list_warnings(rollup):
+            settings = list(filter(None, _list_settings(rollup, diagnostic)))
+            is_needed |= bool(settings) and not diagnostic.is_standing
             answers += settings
 
     merged = merge_answers(answers)
     declared = get_map(change.discovery, "apps", "paths")
     if lines := _propose_lines(change.proposals, targets, declared):
         merged.setdefault("apps", {"paths": {}})["paths"].update(lines)
-        is_needed |= any(is_unknown(rollup.doubts) for rollup in targets)
+        is_needed |= any(is_unknown(rollup.diagnostics) for rollup in targets)
     if not merged:
         return None
 
@@ -58,21 +58,25 @@ def collect_answers(
     return InventoryAnswers(change.inventory_path, text, is_needed)
 
 
-def _list_warnings(rollup: TargetRollup) -> list[Doubt]:
+def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
     """Return the diagnostics that are worth a suggestion, because they affect this result.
 
     A pre-existing note, such as "rendered with its defaults", doesn't. But if the target is
     Unknown, the note may name the cause.
     """
     # A suggestion never contains a value that isn't in git, so it can't help with one.
-    causes = (doubt for doubt in rollup.doubts if doubt.reason is not Reason.HIDDEN_VALUE)
+    causes = (
+        diagnostic
+        for diagnostic in rollup.diagnostics
+        if diagnostic.reason is not Reason.HIDDEN_VALUE
+    )
     has_unknown_result = is_unknown(causes)
 
     warnings = []
-    for doubt in rollup.doubts:
-        may_be_cause = has_unknown_result and doubt.reason in REMARKS
-        if doubt.is_assumption or may_be_cause or not doubt.is_standing:
-            warnings.append(doubt)
+    for diagnostic in rollup.diagnostics:
+        may_be_cause = has_unknown_result and diagnostic.reason in REMARKS
+        if diagnostic.is_assumption or may_be_cause or not diagnostic.is_standing:
+            warnings.append(diagnostic)
     return warnings
 
 
@@ -82,13 +86,13 @@ def _decode(answer: str) -> dict[str, Any]:
     return {}
 
 
-def _list_settings(rollup: TargetRollup, doubt: Doubt) -> Iterator[Answer]:
-    settings = _decode(doubt.answer)
+def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Answer]:
+    settings = _decode(diagnostic.answer)
     if config := {key: settings.pop(key) for key in _CLUSTER_KEYS if key in settings}:
         agent = rollup.agents[0].invocation.agent.name
         yield {"overrides": {f"agent:{agent}": {"jobAgentConfig": config}}}
     yield settings
-    if doubt.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT) and not doubt.answer:
+    if diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT) and not diagnostic.answer:
         yield from _declare_owned_paths(rollup)
 
 
@@ -120,12 +124,13 @@ def _propose_lines(
         if rollup.target.resource_identifier not in proposals:
             continue
         path, line = proposals[rollup.target.resource_identifier]
-        for doubt in _list_warnings(rollup):
+        for diagnostic in _list_warnings(rollup):
             has_failed = (
-                doubt.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING) and not doubt.subject
+                diagnostic.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING)
+                and not diagnostic.subject
             )
             is_guess = (path or ".") not in declared
-            if (has_failed and is_guess) or doubt.reason in _ENDED_BY_LINE:
+            if (has_failed and is_guess) or diagnostic.reason in _ENDED_BY_LINE:
                 lines[path or "."] = line
             if has_failed and rollup.agents[0].invocation.agent.name == Tool.HELMFILE:
                 failing[path or "."].append(rollup.target.environment_name)

@@ -30,7 +30,7 @@ from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.doubt import ABOUT_DESTINATION, Assumption, AssumptionKind, make_answer
+from foretell.model.diagnostic import ABOUT_DESTINATION, Assumption, AssumptionKind, make_answer
 from foretell.model.plan import TargetId
 from foretell.model.result import SourceUse
 from foretell.model.rollup import (
@@ -46,7 +46,7 @@ from foretell.planning.chart_defaults import find_unused_defaults
 from foretell.planning.other_repositories import find_foreign_files
 from foretell.planning.planner import Planner
 from foretell.reasons import Reason
-from foretell.report.doubts import list_open_doubts
+from foretell.report.diagnostics import list_open_diagnostics
 from foretell.report.edits import fails_on_assumption, is_blocked
 from foretell.report.updates import OWNER_KINDS
 from foretell.system.tree import join_without_links
@@ -410,7 +410,7 @@ def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
 
 def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:
     """Return whether a target says nothing but that its owners may deploy these files."""
-    reasons = {doubt.reason for doubt in list_open_doubts(rollup)}
+    reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
     has_objects = any(change.is_object for change in rollup.resources)
     if has_objects or is_blocked(rollup) or not rollup.changed_files <= paths:
         return False
@@ -442,7 +442,7 @@ def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
         return True
     if rollup.has_changes is False:
         return False
-    reasons = {doubt.reason for doubt in rollup.doubts}
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
     for path in rollup.changed_files:
         for use in uses.get(path, ()):
             if use.obstacle and use.obstacle.reason in reasons:

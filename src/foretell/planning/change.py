@@ -15,7 +15,7 @@ from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import ChangedFile
 from foretell.model.context import Source
-from foretell.model.doubt import Assumption
+from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
 from foretell.planning.blocking import mark_blocking_files
@@ -95,7 +95,7 @@ class PlannedChange:
         assumed_paths, asked = set[tuple[str, ...]](), set[str]()
         for report in reports:
             for rollup in report.targets:
-                asked.update(doubt.detail for doubt in rollup.doubts)
+                asked.update(diagnostic.detail for diagnostic in rollup.diagnostics)
                 if rollup.assumptions:
                     assumed_paths.add((rollup.target.resource_name,))
         texts = []

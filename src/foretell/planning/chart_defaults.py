@@ -13,7 +13,7 @@ Only a render can tell these layouts apart, so this runs after the first round.
 
 from collections.abc import Mapping, Sequence, Set
 
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.model.plan import TargetId
 from foretell.model.result import Status
 from foretell.model.rollup import TargetRollup
@@ -54,7 +54,9 @@ def _select_with_parts(
 
 def _renders(rollup: TargetRollup) -> bool:
     errors = (Reason.OLD_ERROR, Reason.NEW_ERROR)
-    has_error = any(doubt.reason in errors and not doubt.subject for doubt in rollup.doubts)
+    has_error = any(
+        diagnostic.reason in errors and not diagnostic.subject for diagnostic in rollup.diagnostics
+    )
     return rollup.status is Status.COMPLETED and not has_error
 
 
@@ -66,19 +68,20 @@ def _cannot_render_without_values(rollup: TargetRollup) -> bool:
     if rollup.has_crashed:
         return False
 
-    reasons = {doubt.reason for doubt in rollup.doubts}
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
     if Reason.OLD_ERROR in reasons or Reason.REPAIRED in reasons:
         return True
 
     # A render with placeholders is still worth showing if it has a definite diff.
     needs_placeholders = any(
-        doubt.reason is Reason.PLACEHOLDER and doubt.is_standing for doubt in rollup.doubts
+        diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_standing
+        for diagnostic in rollup.diagnostics
     )
     is_new = rollup.target.change == "new"
-    return (is_new or needs_placeholders) and is_unknown(rollup.doubts)
+    return (is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
 
 
 def _only_lacks_values(rollup: TargetRollup) -> bool:
     """Return whether a changed template is turned off in the defaults."""
-    reasons = {doubt.reason for doubt in rollup.doubts if is_unknown([doubt])}
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics if is_unknown([diagnostic])}
     return not rollup.resources and reasons == {Reason.UNSEEN_CHANGE}

@@ -62,7 +62,7 @@ async def conclude_commit(
 
     # 5. Sum it all up in one word, by which a workflow may merge the commit. A server assesses
     # the risk again whenever it reads the report, because an override can change it. Also offer
-    # the settings that would end its doubts.
+    # the settings that would resolve its diagnostics.
     report = CommitReport(
         planner.request.tag,
         _omit_emptied_deployments(reports, first_round),

@@ -17,7 +17,7 @@ from foretell.report.sentences import reword_titles
 
 
 def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
-    """Return the changed files that are only in doubt because of such deployers, each with a note.
+    """Return the changed files that are only uncertain because of such deployers, each with a note.
 
     A path counts only if its own deployer shows a change, so this never leads to "No changes".
     """
@@ -28,13 +28,13 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
                 own_paths.add(use.main_path)
 
     notes: dict[str, str] = {}
-    doubtful = set[str]()
+    uncertain = set[str]()
     for use in (use for rollup in targets for use in rollup.uses):
         if _has_unknown_repository(use) and use.main_path in own_paths:
             notes |= dict.fromkeys(use.files, _describe(use))
         elif use.obstacle:
-            doubtful.update(use.files)
-    return {path: note for path, note in notes.items() if path not in doubtful}
+            uncertain.update(use.files)
+    return {path: note for path, note in notes.items() if path not in uncertain}
 
 
 def _describe(use: SourceUse) -> str:

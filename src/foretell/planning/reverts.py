@@ -13,7 +13,7 @@ from pathlib import Path
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
 from foretell.model.context import Source
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
 from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, Status
@@ -150,7 +150,7 @@ def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
 
 
 def _may_add_object(rollup: TargetRollup | None, finding: Finding) -> bool:
-    if rollup is None or is_unknown(rollup.doubts):
+    if rollup is None or is_unknown(rollup.diagnostics):
         return True
     added = [change.title for change in rollup.resources if change.action is Action.ADD]
     return finding.object in added
@@ -164,7 +164,7 @@ def _is_refused(rollup: TargetRollup, finding: Finding) -> bool:
 
 def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
     """Return whether a plan against an earlier commit proves that the field had this value."""
-    if earlier is None or earlier.status is not Status.COMPLETED or is_unknown(earlier.doubts):
+    if earlier is None or earlier.status is not Status.COMPLETED or is_unknown(earlier.diagnostics):
         return False
     for change in earlier.resources:
         if change.title == finding.object:

@@ -1,20 +1,20 @@
-"""List what a reviewer must not miss: findings, denials, errors, deletions, doubts and notes.
+"""List what a reviewer must not miss: findings, denials, errors, deletions, diagnostics and notes.
 
 Red is for what needs action: failures, denials and lost data. Yellow is for what breaks, other
-deletions, new privileges, and the doubts that the change causes.
+deletions, new privileges, and the diagnostics that the change causes.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
-from foretell.model.doubt import REMARKS, Doubt, describe_doubts
+from foretell.model.diagnostic import REMARKS, Diagnostic, describe_diagnostics
 from foretell.model.finding import Check, Severity, is_standing_limit
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
-from foretell.report.doubts import explain_doubt, list_open_doubts
+from foretell.report.diagnostics import explain_diagnostic, list_open_diagnostics
 from foretell.report.edits import has_render_finding
 from foretell.report.findings import (
     LOSES_DATA,
@@ -55,22 +55,22 @@ def list_alerts(
     lines += _list_verdicts(targets, places)
     lines += _list_errors(targets, places)
     lines += _list_deletions(targets, places, removed_applications)
-    lines += _list_doubts(targets, places)
+    lines += _list_diagnostics(targets, places)
     lines += _list_notes(targets, places)
     return sort_lines(line for line in lines if line.label != NOT_CHECKED)
 
 
 def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
     """Return the sentences of "About this plan": what would be true without this change."""
-    doubts = list[Doubt]()
+    diagnostics = list[Diagnostic]()
     unchecked = defaultdict[str, dict[str, None]](dict)
     for rollup in targets:
-        doubts += (doubt for doubt in rollup.doubts if doubt.is_standing)
+        diagnostics += (diagnostic for diagnostic in rollup.diagnostics if diagnostic.is_standing)
         for finding in filter(is_standing_limit, rollup.findings):
             names = unchecked[finding.reason]  # objects with the same reason share a sentence
             if finding.reason != finding.message:
                 names[name_finding_object(finding)] = None
-    sentences = list(describe_doubts(doubts))
+    sentences = list(describe_diagnostics(diagnostics))
     for reason, names in unchecked.items():
         sentences.append(": ".join(filter(None, (NOT_CHECKED, join_objects([*names]), reason))))
     return [_start_sentence(reword_titles(sentence)) for sentence in sentences]
@@ -189,44 +189,44 @@ def _describe_fate(
     return FindingLine(severity, "Replaces" if is_replaced else "Deletes", "", note)
 
 
-def _list_doubts(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
-    """Yield the doubts and the assumptions that this change causes."""
-    targets_by_doubt = defaultdict[Doubt, list[TargetRollup]](list)
-    subjects = defaultdict[Doubt, dict[str, None]](dict)
+def _list_diagnostics(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+    """Yield the diagnostics and the assumptions that this change causes."""
+    targets_by_diagnostic = defaultdict[Diagnostic, list[TargetRollup]](list)
+    subjects = defaultdict[Diagnostic, dict[str, None]](dict)
     for rollup in targets:
         is_errored = rollup.status is Status.ERRORED  # then its message has the errors
-        doubts = [
+        diagnostics = [
             x
-            for x in list_open_doubts(rollup)
+            for x in list_open_diagnostics(rollup)
             if not is_errored or x.reason is not Reason.NEW_ERROR
         ]
         if has_render_finding(rollup):
-            doubts = [doubt for doubt in doubts if not doubt.is_certain]
-        doubts += (x for x in rollup.doubts if x.is_assumption and not x.is_standing)
-        for doubt in doubts:
-            key = Doubt(doubt.reason, doubt.detail)
-            targets_by_doubt[key].append(rollup)
-            kind, *others = doubt.subject.split("/")
+            diagnostics = [diagnostic for diagnostic in diagnostics if not diagnostic.is_certain]
+        diagnostics += (x for x in rollup.diagnostics if x.is_assumption and not x.is_standing)
+        for diagnostic in diagnostics:
+            key = Diagnostic(diagnostic.reason, diagnostic.detail)
+            targets_by_diagnostic[key].append(rollup)
+            kind, *others = diagnostic.subject.split("/")
             subjects[key].update({reword_titles(f"{kind}/{others[-1]}"): None} if others else {})
-    for doubt, found in targets_by_doubt.items():
-        severity, label = Severity.BREAKS, "Assumed" if doubt.is_assumption else "Unknown"
-        if doubt.reason is Reason.NEW_ERROR:
+    for diagnostic, found in targets_by_diagnostic.items():
+        severity, label = Severity.BREAKS, "Assumed" if diagnostic.is_assumption else "Unknown"
+        if diagnostic.reason is Reason.NEW_ERROR:
             severity, label = Severity.FAILS, "Error"
-        elif doubt.reason is Reason.REPAIRED:
+        elif diagnostic.reason is Reason.REPAIRED:
             severity, label = Severity.NOTE, "Repaired"
         where = places.locate_applications(found)
-        if names := list(subjects[doubt]):
+        if names := list(subjects[diagnostic]):
             where = f" for {join_objects(names)}{places.locate(found)}"
-        yield FindingLine(severity, label, f"{where}: {explain_doubt(doubt)}")
+        yield FindingLine(severity, label, f"{where}: {explain_diagnostic(diagnostic)}")
 
 
 def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
-    """Yield the agents' notes. If no doubt explains an unknown result, its notes have to."""
+    """Yield the agents' notes. If no diagnostic explains an unknown result, its notes have to."""
     targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
     for rollup in targets:
         for agent in rollup.agents:
             if agent.status is Status.COMPLETED:
-                is_unexplained = agent.has_changes is None and not list_open_doubts(rollup)
+                is_unexplained = agent.has_changes is None and not list_open_diagnostics(rollup)
                 for line in _list_agent_notes(agent.invocation):
                     targets_by_note[is_unexplained, line].append(rollup)
     for (is_unexplained, line), found in targets_by_note.items():
@@ -240,9 +240,11 @@ def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fin
 def _list_agent_notes(invocation: InvocationState) -> list[str]:
     evidence = invocation.evidence
     remarks = [
-        doubt for doubt in evidence.doubts if doubt.reason in REMARKS and not doubt.is_standing
+        diagnostic
+        for diagnostic in evidence.diagnostics
+        if diagnostic.reason in REMARKS and not diagnostic.is_standing
     ]
-    notes = [*describe_doubts(remarks), *evidence.notes]
+    notes = [*describe_diagnostics(remarks), *evidence.notes]
     if not invocation.results:  # no agent has run, and the message says why
         notes.append(invocation.message)
     return [join_notes([note]) for note in dict.fromkeys(notes) if note]

@@ -15,7 +15,7 @@ import msgspec
 from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.context import AgentRef
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding
 from foretell.model.impact import describe_change, get_impact
 from foretell.model.override import NOT_OVERRIDABLE, Override, OverrideRequirement
@@ -209,10 +209,10 @@ class VerdictDocument(Document, kw_only=True):
     overrides: tuple[Override, ...] = ()
 
 
-class DoubtDocument(Document, kw_only=True):
+class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan can't see, or has assumed. docs/reference/unknown.md has the reasons.
 
-    `subject` is the title of an object or a release, or empty for the whole target. A doubt is
+    `subject` is the title of an object or a release, or empty for the whole target. A diagnostic is
     `standing` if the base has it too, and the change doesn't touch what it's about.
     """
 
@@ -240,8 +240,8 @@ class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
     `changedFiles` are the changed files that it reads, or null if it doesn't track them. `notes`
-    are the lines of `message` that are neither a doubt nor an error. `matchesTargetBranch` is set
-    if the pull request provably doesn't change the target, so that no rule was evaluated.
+    are the lines of `message` that are neither a diagnostic nor an error. `matchesTargetBranch` is
+    set if the pull request provably doesn't change the target, so that no rule was evaluated.
     """
 
     id: Id
@@ -253,7 +253,7 @@ class AgentDocument(Document, kw_only=True):
     affected: bool = True
     matches_target_branch: bool | msgspec.UnsetType = msgspec.UNSET
     changed_files: tuple[str, ...] | None = None
-    doubts: tuple[DoubtDocument, ...] = ()
+    diagnostics: tuple[DiagnosticDocument, ...] = ()
     notes: tuple[str, ...] = ()
     compared: ComparedDocument = msgspec.field(default_factory=ComparedDocument)
     phases: tuple[Phase, ...] = ()
@@ -684,11 +684,11 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         affected=invocation.evidence.is_affected,
         matches_target_branch=invocation.evidence.matches_target_branch or msgspec.UNSET,
         changed_files=invocation.evidence.changed_files,
-        doubts=tuple(
-            DoubtDocument(
+        diagnostics=tuple(
+            DiagnosticDocument(
                 reason=x.reason, detail=x.detail, subject=x.subject, standing=x.is_standing
             )
-            for x in invocation.evidence.doubts
+            for x in invocation.evidence.diagnostics
         ),
         compared=msgspec.convert(
             invocation.evidence.compared, ComparedDocument, from_attributes=True
@@ -828,6 +828,11 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
     )
 
 
+def has_current_keys(body: bytes) -> bool:
+    """Return False for an encoded plan that was stored before its keys were renamed (ADR 59)."""
+    return b'"diagnostics":' in body  # quotes inside a JSON string are escaped, so this is a key
+
+
 def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) -> bytes:
     """Return an encoded plan with `terraformPlans`. Its other fields aren't decoded."""
     fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
@@ -880,7 +885,9 @@ def _read_agent(
             is_affected=document.affected,
             matches_target_branch=document.matches_target_branch is True,
             changed_files=document.changed_files,
-            doubts=tuple(Doubt(x.reason, x.detail, x.subject, x.standing) for x in document.doubts),
+            diagnostics=tuple(
+                Diagnostic(x.reason, x.detail, x.subject, x.standing) for x in document.diagnostics
+            ),
             compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),
             notes=document.notes,
             phases=document.phases,

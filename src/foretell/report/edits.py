@@ -5,7 +5,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from foretell.model import doubt
+from foretell.model import diagnostic
 from foretell.model.commit import ChangedFile
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Severity
@@ -263,7 +263,7 @@ def is_partly_unknown(rollup: TargetRollup) -> bool:
     """Return whether a target has known changes, and sources that couldn't be rendered."""
     has_gaps = any(item.kind == UNRENDERED and item.has_changes is None for item in rollup.results)
     is_changed = classify_target(rollup) is TargetCategory.CHANGED
-    return is_changed and (has_gaps or doubt.is_unknown(rollup.doubts))
+    return is_changed and (has_gaps or diagnostic.is_unknown(rollup.diagnostics))
 
 
 def is_unknown(rollup: TargetRollup) -> bool:
@@ -273,7 +273,7 @@ def is_unknown(rollup: TargetRollup) -> bool:
 
 def fails_on_assumption(rollup: TargetRollup) -> bool:
     """Return whether the change breaks the render of a source that may not be deployed at all."""
-    has_new_error = any(item.reason is Reason.NEW_ERROR for item in rollup.doubts)
+    has_new_error = any(item.reason is Reason.NEW_ERROR for item in rollup.diagnostics)
     return has_new_error and rollup.status is Status.COMPLETED
 
 

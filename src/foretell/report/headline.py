@@ -27,7 +27,7 @@ from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
 from foretell.report.alerts import loses_data
 from foretell.report.applications import ApplicationChange
-from foretell.report.doubts import name_cause
+from foretell.report.diagnostics import name_cause
 from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
 from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.report.places import (
@@ -188,15 +188,15 @@ class _Writer:
 
     def write(self) -> Headline:
         problems = [*self._list_blocks(), *self._list_losses(), *self._list_breaks()]
-        doubt = self._describe_doubt()
+        diagnostic = self._describe_diagnostic()
         headline = problems[0].headline if problems else self._describe_change()
         if headline is None:
-            return doubt or self._describe_nothing()
+            return diagnostic or self._describe_nothing()
         problem_count = sum(problem.distinct_count for problem in problems)
         if problem_count > 1:
             suffix = f" (and {format_count(problem_count - 1, 'other problem')})"
         else:
-            suffix = " (partly unknown)" if doubt else ""
+            suffix = " (partly unknown)" if diagnostic else ""
         return headline.append(suffix)
 
     # Subjects and places
@@ -483,7 +483,7 @@ class _Writer:
 
     # No answer, or no change
 
-    def _describe_doubt(self) -> Headline | None:
+    def _describe_diagnostic(self) -> Headline | None:
         unknown = [x for x in self._targets if is_unknown(x) and not fails_on_assumption(x)]
         if unknown:
             subject, _ = self._name([(rollup, None) for rollup in unknown])
@@ -511,7 +511,7 @@ class _Writer:
 
 
 def _is_repaired(rollup: TargetRollup) -> bool:
-    return any(doubt.reason is Reason.REPAIRED for doubt in rollup.doubts)
+    return any(diagnostic.reason is Reason.REPAIRED for diagnostic in rollup.diagnostics)
 
 
 def _rank_place(rollup: TargetRollup) -> int:

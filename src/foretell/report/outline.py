@@ -93,7 +93,7 @@ class Outline:
 
     @cached_property
     def alerts(self) -> list[FindingLine]:
-        """The findings, denials, errors, deletions, doubts and notes, the most urgent first."""
+        """The findings, denials, errors, deletions, diagnostics and notes, most urgent first."""
         lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
         # Sentences of their own, or the rows, say what restarts.
         lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
@@ -122,7 +122,7 @@ class Outline:
         for edit in self.edits:
             first = edit.targets[0]
             has_message = any(agent.invocation.message for agent in first.agents)
-            is_unexplained = first.has_changes is None and not (has_message or first.doubts)
+            is_unexplained = first.has_changes is None and not (has_message or first.diagnostics)
             if is_unexplained or not first.settled:
                 severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
                 text = f" on {self.places.describe(edit.targets)}"

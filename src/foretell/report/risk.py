@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Check, Finding, is_standing_limit
 from foretell.model.impact import changes_image
 from foretell.model.result import Action, Effect, Impact, RemoteChange, ResourceChange
@@ -59,7 +59,7 @@ def _assess_target(rollup: TargetRollup) -> Risk:
     ]
     states = [agent.has_changes for agent in rollup.agents]
     states += [rollup.has_changes, *(result.has_changes for result in rollup.results)]
-    if None in states or is_unknown(rollup.doubts):
+    if None in states or is_unknown(rollup.diagnostics):
         return Risk.UNKNOWN
     if (
         rollup.target.change

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.finding import Severity
+from foretell.report.diagnostics import list_open_diagnostics
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.doubts import list_open_doubts
 from foretell.report.edits import UNDEPLOYED, Edit
 from foretell.report.findings import FindingLine
 from foretell.report.places import Places
@@ -20,7 +20,7 @@ def list_undeployed_notes(groups: Sequence[Edit], places: Places) -> list[Findin
         if first.has_changes:
             lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))
         else:
-            causes = [diagnostic.detail for diagnostic in list_open_doubts(first)]
+            causes = [diagnostic.detail for diagnostic in list_open_diagnostics(first)]
             text = f"{where}: {causes[0]}" if causes else where
             lines.append(FindingLine(Severity.NOTE, "Pre-existing problem", text))
     return lines

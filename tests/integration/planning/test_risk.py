@@ -130,7 +130,7 @@ def test_a_routine_image_keeps_its_name_and_major_version(old: str, new: str, is
     assert is_image_update(old, new) is is_routine
 
 
-def test_a_doubt_outranks_a_known_update(assess: Assess) -> None:
+def test_a_diagnostic_outranks_a_known_update(assess: Assess) -> None:
     def define_twice(value: str) -> str:
         return manifest("Secret", "db", stringData={"a": value}) + manifest("Secret", "db")
 

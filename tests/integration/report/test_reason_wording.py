@@ -20,12 +20,12 @@ from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.kubernetes.gitops.walk import MAX_REMOTE_NEIGHBORS
 from foretell.model.context import DispatchContext, TargetBranch
-from foretell.model.doubt import Doubt, describe_doubts, is_unknown
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
-from foretell.report.doubts import explain_doubt
+from foretell.report.diagnostics import explain_diagnostic
 from foretell.system.programs import HELM, KUSTOMIZE
 from foretell.system.settings import Settings, make_settings
 from foretell.terraform.local.schedule import StackSchedule
@@ -77,14 +77,14 @@ class Commit:
     config: dict[str, Any] = field(default_factory=dict)
     has_mandatory_rules: bool = False
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
         files = {ROOT: "", **WEB, **self.files}
         config: dict[str, Any] = {"path": "cluster", "repoAliases": [URL], **self.config}
         context = make_commit_context(planner, files, self.edits, **config)
         context = replace(context, has_mandatory_rules=self.has_mandatory_rules)
 
         done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
-        return done.doubts
+        return done.diagnostics
 
 
 @dataclass(frozen=True)
@@ -96,7 +96,7 @@ class Discovered:
     files: Files
     edits: Files
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
         context = make_commit_context(planner, self.files, self.edits, **self.config)
         assert context.revisions
         base, head = (
@@ -108,7 +108,7 @@ class Discovered:
         done, _ = await plan_until_done(self.agent(planner.tools), context)
         response = apply_assumption(context, done)
         assert isinstance(response, Done)
-        return response.doubts
+        return response.diagnostics
 
 
 @dataclass(frozen=True)
@@ -118,7 +118,7 @@ class PullRequest:
     branch: TargetBranch
     deployed_commit: str
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
         agent = ManifestsAgent(planner.tools)
         context = planner.make_context(WEB, SCALED, path="base")
         done, _ = await plan_until_done(agent, context)
@@ -126,7 +126,7 @@ class PullRequest:
         head = CommitRef("acme", "fleet", "f" * 40)
         context = replace(context, head=head, target_branch=self.branch)
         compared = ComparedRevisions(current_commit=self.deployed_commit, proposed_commit=head.sha)
-        return add_baseline(replace(done, compared=compared), context, agent).doubts
+        return add_baseline(replace(done, compared=compared), context, agent).diagnostics
 
 
 @dataclass(frozen=True)
@@ -136,12 +136,12 @@ class RandomField:
     old: tuple[str, str]
     new: tuple[str, str]
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
         old = [manifest("ConfigMap", "web", data={"id": value}) for value in self.old]
         new = [manifest("ConfigMap", "web", data={"id": value}) for value in self.new]
 
         options = CompareOptions(current_second_render=old[1], proposed_second_render=new[1])
-        return compare(old[0], new[0], options).doubts
+        return compare(old[0], new[0], options).diagnostics
 
 
 @dataclass(frozen=True)
@@ -150,8 +150,8 @@ class TerraformPlan:
 
     parsed: ParsedPlan
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
-        return make_plan_result(self.parsed).doubts
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
+        return make_plan_result(self.parsed).diagnostics
 
 
 @dataclass(frozen=True)
@@ -161,7 +161,7 @@ class BlockedStack:
     files: Files
     edits: Files
 
-    async def run(self, planner: Planner) -> Sequence[Doubt]:
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
         repository = {"url": ".", "path": "app"}
         context = make_commit_context(planner, self.files, self.edits, repository=repository)
 
@@ -173,7 +173,7 @@ class BlockedStack:
             )
             outcome = await schedule.take_outcome("app")
 
-        return outcome.doubts
+        return outcome.diagnostics
 
 
 Scenario = Commit | Discovered | PullRequest | RandomField | TerraformPlan | BlockedStack
@@ -443,12 +443,12 @@ async def planner(settings: Settings, tmp_path: Path) -> AsyncIterator[Planner]:
         yield Planner(tools, tmp_path)
 
 
-def format_snapshot(diagnostics: Sequence[Doubt]) -> str:
+def format_snapshot(diagnostics: Sequence[Diagnostic]) -> str:
     """Return the sentences of a target's message, and the alerts of a report, which add advice."""
-    lines = [f"message: {sentence}\n" for sentence in describe_doubts(diagnostics)]
+    lines = [f"message: {sentence}\n" for sentence in describe_diagnostics(diagnostics)]
     for diagnostic in diagnostics:
         if is_unknown([diagnostic]):
-            lines.append(f"alert: {explain_doubt(diagnostic)}\n")
+            lines.append(f"alert: {explain_diagnostic(diagnostic)}\n")
 
     return "".join(dict.fromkeys(lines))
 
@@ -458,7 +458,7 @@ async def test_wording(planner: Planner, reason: Reason, name: str) -> None:
     diagnostics = await SCENARIOS[reason][name].run(planner)
 
     matching = [diagnostic for diagnostic in diagnostics if diagnostic.reason is reason]
-    assert matching, list(describe_doubts(diagnostics))
+    assert matching, list(describe_diagnostics(diagnostics))
     assert_golden(SNAPSHOTS / f"{reason}.{name}.txt", format_snapshot(matching))
 
 

@@ -395,7 +395,7 @@ async def test_a_broken_chart_fails_only_if_the_error_is_new(planner: Planner) -
     fix = dict.fromkeys(broken)
     done = await planner.commit(CHART | broken, fix, HelmAgent, chart="charts/web")
     assert (done.failure, done.results[0].has_changes) == ("", True)
-    assert [doubt.reason for doubt in done.doubts] == ["repaired"]
+    assert [diagnostic.reason for diagnostic in done.diagnostics] == ["repaired"]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A comment offers the settings that end its doubts, and pasting them gives a clean plan."""
+"""A comment offers settings that resolve its diagnostics, and pasting them gives a clean plan."""
 
 import asyncio
 import re
@@ -111,7 +111,7 @@ UNREACHABLE_ARTIFACT = flux("OCIRepository") | {
         "source.toolkit.fluxcd.io/v1", "OCIRepository", ARTIFACT, "tenant"
     )
 }
-DOUBTS: dict[str, tuple[dict[str, str], str, bool]] = {
+DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
     "no owner": (argo() | STRAY, "scratch/db/a.yaml", True),
     "a neighbor without owner": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
     "another branch": (argo(targetRevision="develop"), MANIFEST, True),
@@ -161,9 +161,9 @@ async def plan(shop: Shop, files: Files, edits: Files, paths: str = "") -> Run:
     return await shop.plan_on_laptop("--no-validate")
 
 
-@pytest.mark.parametrize("name", DOUBTS)
-async def test_pasting_the_block_ends_the_doubt(shop: Shop, name: str) -> None:
-    files, path, has_changes = DOUBTS[name]
+@pytest.mark.parametrize("name", DIAGNOSTICS)
+async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> None:
+    files, path, has_changes = DIAGNOSTICS[name]
     branches = shop.propose(files, {path: files[path].replace("red", "blue")})
     first = await shop.plan_pull_request(branches, "--no-validate")
     assert first.comment.count("```yaml") == 1, first.comment
@@ -209,7 +209,7 @@ async def test_a_pull_request_cannot_answer_for_itself(shop: Shop) -> None:
     assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
 
 
-async def test_a_line_leaves_other_doubts(shop: Shop) -> None:
+async def test_a_line_leaves_other_diagnostics(shop: Shop) -> None:
     result = await plan(shop, argo(plugin={"name": "a"}), {MANIFEST: BLUE}, "apps/web/prod: [prod]")
     assert result.risk == "unknown"
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.argocd_files import (

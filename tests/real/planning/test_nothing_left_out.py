@@ -10,7 +10,7 @@ import pytest
 
 from foretell.cli import app
 from foretell.errors import ProgramUnusable
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import NOT_VALIDATED, Check
 from foretell.reasons import Reason
 from foretell.system import process

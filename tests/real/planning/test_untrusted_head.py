@@ -163,11 +163,11 @@ class Case:
             details = [
                 diagnostic.detail
                 for target in report.targets
-                for diagnostic in target.doubts
+                for diagnostic in target.diagnostics
                 if diagnostic.reason is self.reason
                 and not (diagnostic.hides_objects and diagnostic.is_standing)
             ]
-            assert details, [target.doubts for target in report.targets]
+            assert details, [target.diagnostics for target in report.targets]
             for name in self.details:
                 assert name in " ".join(details)
 

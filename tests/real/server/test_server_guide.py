@@ -177,7 +177,9 @@ async def test_after_a_conflict_the_head_is_planned_and_said_to_be_behind(shop: 
 async def test_a_request_gets_exactly_the_commit_that_it_names(shop: Shop) -> None:
     async def plan(**request: Any) -> tuple[str, list[str]]:
         agent = (await shop.server.plan(WEB, request))["targets"][0]["agents"][0]
-        return agent["compared"]["proposedCommit"], [doubt["reason"] for doubt in agent["doubts"]]
+        return agent["compared"]["proposedCommit"], [
+            diagnostic["reason"] for diagnostic in agent["diagnostics"]
+        ]
 
     branches, head = shop.branches, shop.open_pull_request({})
     branches.git("tag", "last-good", branches.merge_base)

@@ -244,7 +244,7 @@ async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
     plan_json = harness.read_output("show", "-json", "p", cwd=folder)
     converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
-    (diagnostic,) = converted.doubts
+    (diagnostic,) = converted.diagnostics
     assert diagnostic.reason is Reason.INCOMPLETE_PLAN
     assert "targeted" in diagnostic.detail
 

@@ -10,7 +10,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.model.commit import Coverage
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from tests.support.everyday.routes import URL
 from tests.support.forges.ci_jobs import (
@@ -24,17 +24,17 @@ from tests.support.git import Files
 from tests.support.services.github import serve_github
 
 
-def list_diagnostics(*targets: Any) -> list[Doubt]:
+def list_diagnostics(*targets: Any) -> list[Diagnostic]:
     """Return the diagnostics of targets from a JSON report, including pre-existing ones."""
     agents = (agent for target in targets for agent in target["agents"])
     return [
-        Doubt(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["standing"])
+        Diagnostic(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["standing"])
         for agent in agents
-        for entry in agent["doubts"]
+        for entry in agent["diagnostics"]
     ]
 
 
-def get_diagnostic(reason: Reason, *targets: Any) -> Doubt:
+def get_diagnostic(reason: Reason, *targets: Any) -> Diagnostic:
     """Return the only distinct diagnostic with this reason in targets from a JSON report."""
     diagnostics = list_diagnostics(*targets)
     matches = {diagnostic for diagnostic in diagnostics if diagnostic.reason is reason}
@@ -70,7 +70,7 @@ class Run:
         return [finding for target in self.targets for finding in target["findings"]]
 
     @property
-    def diagnostics(self) -> list[Doubt]:
+    def diagnostics(self) -> list[Diagnostic]:
         return list_diagnostics(*self.targets)
 
     @property
@@ -97,7 +97,7 @@ class Run:
         """All that it has printed or posted."""
         return json.dumps(self.plans) + self.log + self.comment
 
-    def get_diagnostic(self, reason: Reason) -> Doubt:
+    def get_diagnostic(self, reason: Reason) -> Diagnostic:
         """Return the only distinct diagnostic with this reason."""
         return get_diagnostic(reason, *self.targets)
 

@@ -121,7 +121,7 @@ def _describe(run: Run) -> dict[str, Any]:
             slug = target.get("deployment", plan["deployment"]["slug"])
             answer[f"{slug}: {target['environmentName']}/{target['resourceName']}"] = [
                 [target[key] for key in ("status", "message", "hasChanges", "findings")],
-                [(agent["doubts"], agent["validations"]) for agent in target["agents"]],
+                [(agent["diagnostics"], agent["validations"]) for agent in target["agents"]],
                 (target["diff"] or {}).get("raw"),
             ]
     return answer

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from foretell.model.doubt import is_unknown
+from foretell.model.diagnostic import is_unknown
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
@@ -24,7 +24,7 @@ class Answer:
     risk: str
     changes: str = ""
     findings: str = ""
-    has_doubt: bool = False
+    has_diagnostic: bool = False
 
 
 @dataclass(frozen=True)
@@ -115,17 +115,24 @@ EDITS: Mapping[str, Edit] = {
     ),
     "value behind an API": Edit(
         _ask_cluster(_HAS_API, "5s"),
-        Answer("unknown", has_doubt=True),
+        Answer("unknown", has_diagnostic=True),
         _ask_cluster(_HAS_API, "9s"),
     ),
     "value behind lookup": Edit(
-        _ask_cluster(_LOOKUP, "5s"), Answer("unknown", has_doubt=True), _ask_cluster(_LOOKUP, "9s")
+        _ask_cluster(_LOOKUP, "5s"),
+        Answer("unknown", has_diagnostic=True),
+        _ask_cluster(_LOOKUP, "9s"),
     ),
     "value that the schema forbids": Edit(
         {"web": App({"replicas": 9}, files=_SCHEMA)},
-        Answer("blocked", has_doubt=True),
+        Answer("blocked", has_diagnostic=True),
         {"web": App(files=_SCHEMA)},
-        {"flux": ("the HelmRelease has the values, so it's a known change", {"has_doubt": False})},
+        {
+            "flux": (
+                "the HelmRelease has the values, so it's a known change",
+                {"has_diagnostic": False},
+            )
+        },
     ),
     "values file that only CI knows": Edit(
         {"web": App(files={"live.yaml": "replicas: 0"})},
@@ -167,10 +174,10 @@ def summarize(run: Run) -> Answer:
     findings = {f"{finding['severity']} {finding['check']}" for finding in run.findings}
     is_open = any(target["hasChanges"] is None for target in run.targets)
     # A new render error is a known outcome, which the risk covers.
-    has_doubt = is_open or is_unknown(
+    has_diagnostic = is_open or is_unknown(
         diagnostic for diagnostic in run.diagnostics if diagnostic.reason is not Reason.NEW_ERROR
     )
-    return Answer(run.risk, ", ".join(sorted(changes)), ", ".join(sorted(findings)), has_doubt)
+    return Answer(run.risk, ", ".join(sorted(changes)), ", ".join(sorted(findings)), has_diagnostic)
 
 
 async def check_cell(shop: Shop, database: str, edit_name: str, route: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.model.context import DispatchContext, PartRef, Source
-from foretell.model.doubt import describe_doubts
+from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
 from foretell.reasons import Reason
@@ -67,14 +67,18 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
 
 def describe_standing(done: Done) -> str:
     """Return what a report says under "About this plan"."""
-    return "\n".join(describe_doubts(doubt for doubt in done.doubts if doubt.is_standing))
+    return "\n".join(
+        describe_diagnostics(
+            diagnostic for diagnostic in done.diagnostics if diagnostic.is_standing
+        )
+    )
 
 
 def list_reasons(done: Done, *, pre_existing: bool = False) -> list[tuple[Reason, str]]:
     """Return the sorted reasons and subjects of either the new or the pre-existing diagnostics."""
     return sorted(
         (diagnostic.reason, diagnostic.subject)
-        for diagnostic in done.doubts
+        for diagnostic in done.diagnostics
         if diagnostic.is_standing == pre_existing
     )
 
@@ -89,7 +93,7 @@ def join_details(
     """
     return "\n".join(
         diagnostic.detail
-        for diagnostic in done.doubts
+        for diagnostic in done.diagnostics
         if diagnostic.reason is reason
         and diagnostic.is_standing == pre_existing
         and subject in (None, diagnostic.subject)

@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
 from foretell.model.context import AgentRef, DispatchContext, SideBuilder, Source, Version
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -219,7 +219,7 @@ UNCHANGED_RESULT = KindResult(Kind("plan"), "same", "same", False, diff="")
 DONE = Done(
     (MANIFEST, UNKNOWN_RESULT, UNCHANGED_RESULT),
     notes=(UNUSUAL_TEXT,),
-    uses=(SourceUse(("a.yaml",), "Application/a/b", obstacle=Doubt(Reason.PLUGIN, "own")),),
+    uses=(SourceUse(("a.yaml",), "Application/a/b", obstacle=Diagnostic(Reason.PLUGIN, "own")),),
     lacks_only_owners=True,
     remotes=(RemoteChange("1.0.0", "1.1.0", can_move=True),),
     is_fully_shown=True,

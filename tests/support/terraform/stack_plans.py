@@ -32,6 +32,6 @@ def join_details(target: dict[str, Any], reason: Reason) -> str:
     return "\n".join(
         diagnostic["detail"]
         for agent in target["agents"]
-        for diagnostic in agent["doubts"]
+        for diagnostic in agent["diagnostics"]
         if diagnostic["reason"] == reason and not diagnostic["standing"]
     )

@@ -10,7 +10,7 @@ from rich.console import Console
 
 from foretell.kubernetes.findings.cluster import Address
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import assess_change
 from foretell.model.plan import TargetId
@@ -123,8 +123,8 @@ def removal() -> CommitReport:
 
 def assumption() -> CommitReport:
     target = deploy(f"{ASSUMED}/apps/web", IMAGE, findings=[RESTART])
-    doubt = Doubt(Reason.RENDERED_ALONE, "it was rendered on its own")
-    invocation = replace(target.invocations[0], evidence=Evidence(doubts=(doubt,)))
+    diagnostic = Diagnostic(Reason.RENDERED_ALONE, "it was rendered on its own")
+    invocation = replace(target.invocations[0], evidence=Evidence(diagnostics=(diagnostic,)))
     return commit(Risk.REVIEW, replace(target, invocations=(invocation,)))
 
 
@@ -163,11 +163,11 @@ def find(severity: Severity, check: str, message: str = "it does") -> list[Findi
     return [Finding(severity, check, IMAGE.title, "", message)]
 
 
-def doubt_chart() -> TargetState:
+def diagnostic_chart() -> TargetState:
     result = replace(make_result("manifest"), has_changes=None)
-    doubt = Doubt(Reason.NOT_FETCHED, "the registry doesn't answer")
+    diagnostic = Diagnostic(Reason.NOT_FETCHED, "the registry doesn't answer")
     return make_target(
-        "dev", "dev", replace(make_invocation(result), evidence=Evidence(doubts=(doubt,)))
+        "dev", "dev", replace(make_invocation(result), evidence=Evidence(diagnostics=(diagnostic,)))
     )
 
 
@@ -199,9 +199,9 @@ SETTING = update("ConfigMap/shop/web", "data:\n  mode: %s\n", "a", "b")
             [deploy(f"c{number}/eu{number}", SCALE, SETTING) for number in range(12)],
             "web changes on 12 clusters",
         ),
-        ([deploy("prod", IMAGE), doubt_chart()], "web 1.8.2 → 1.9.0 on prod (partly unknown)"),
+        ([deploy("prod", IMAGE), diagnostic_chart()], "web 1.8.2 → 1.9.0 on prod (partly unknown)"),
         (
-            [doubt_chart()],
+            [diagnostic_chart()],
             "Can't tell what changes in web on dev: a chart or file can't be downloaded",
         ),
         ([deploy("dev")], "No changes"),

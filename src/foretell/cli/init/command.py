@@ -108,9 +108,11 @@ def _list_render_errors(report: CommitReport) -> list[str]:
     """Return the errors that a plan excuses, because both of its sides have them."""
     errors = []
     for rollup in report.targets:
-        for doubt in rollup.doubts:
-            if doubt.reason is Reason.OLD_ERROR:
-                errors.append(f"{format_target_name(rollup)} can't be rendered: {doubt.detail}")
+        for diagnostic in rollup.diagnostics:
+            if diagnostic.reason is Reason.OLD_ERROR:
+                errors.append(
+                    f"{format_target_name(rollup)} can't be rendered: {diagnostic.detail}"
+                )
     return errors
 
 

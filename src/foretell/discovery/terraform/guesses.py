@@ -1,7 +1,7 @@
 """Guess in which workspaces, and with which files, a root module is planned.
 
 A wrong guess hides a change or invents a deletion. So where the repository doesn't say, a stack
-gets a doubt, and its result is Unknown until the inventory lists it.
+gets a question, and its result is Unknown until the inventory lists it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -37,7 +37,7 @@ class VariantGuesser:
         if len({(x.workspace, x.backend_files) for x in variants}) == len(variants):
             return variants
         question = f"Where does each of {join_names([x.name for x in variants])} have its state?"
-        return [variant.add_doubt(question, STATE_KEYS) for variant in variants]
+        return [variant.add_question(question, STATE_KEYS) for variant in variants]
 
     def _select_files(self, folder: str, revision: int) -> list[StackFile]:
         has_backend = self._folders.has_backend(folder, revision)
@@ -61,7 +61,7 @@ class VariantGuesser:
         if not unclear_paths:
             return variants
         question = f"In which environments is it planned with {join_names(unclear_paths)}?"
-        return [variant.add_doubt(question, ("varFiles",)) for variant in variants]
+        return [variant.add_question(question, ("varFiles",)) for variant in variants]
 
     def _is_clear(
         self, folder: str, name: str, files_by_name: Mapping[str, Sequence[StackFile]]
@@ -99,7 +99,7 @@ class VariantGuesser:
         workspaces = old_use.names | new_use.names
         known = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
         question = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
-        unclear = [variant.add_doubt(question, ("workspace",)) for variant in variants]
+        unclear = [variant.add_question(question, ("workspace",)) for variant in variants]
 
         # Without files for environments, only the code can name the workspaces.
         if not self._has_files_by_environment(folder):
@@ -161,7 +161,7 @@ def _assign_workspaces(
         variant = _make_variant(max(matches, key=len, default=""), stack_files)
         if not variant.name and has_unmatched_files:
             question = f"Which variables files does its workspace {workspace} get?"
-            variant = variant.add_doubt(question, ("varFiles",))
+            variant = variant.add_question(question, ("varFiles",))
         name = "" if workspace == DEFAULT_WORKSPACE else workspace
         assigned.append(replace(variant, name=name, workspace=workspace))
     return assigned

@@ -36,8 +36,8 @@ def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> l
     lines.append("folders:")
     for folder, stacks in sorted(stacks_by_folder.items()):
         line = format_folder_line(folder, stacks, shared)
-        if doubts := [doubt for stack in stacks for doubt in stack.variant.doubts]:
-            question = " ".join(doubts[0].question.split())
+        if questions := [entry for stack in stacks for entry in stack.variant.questions]:
+            question = " ".join(questions[0].question.split())
             lines += [f"  # {question} Correct the next line, and remove its `#`.", f"  # {line}"]
         else:
             lines.append(f"  {line}")

@@ -108,7 +108,7 @@ class RepositoryStackFinder:
             question = f"How does Atlantis plan it? Foretell can't read {problem}."
             is_known = revision > 0 and folder in self._atlantis[0][0]
             variants = self._list_variants(folder, 0) if is_known else [StackVariant()]
-            return [variant.add_doubt(question, ("varFiles",)) for variant in variants]
+            return [variant.add_question(question, ("varFiles",)) for variant in variants]
         projects = projects_by_folder.get(folder, ())
         if not projects and folder in self._atlantis[0][0]:
             return []  # the base's projects are carried over
@@ -121,7 +121,7 @@ class RepositoryStackFinder:
         if workspaces == [DEFAULT_WORKSPACE] and variants[0].name and variants[0].var_files:
             files = join_names(variants[0].var_files)
             question = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
-            return [variants[0].add_doubt(question, ("varFiles",))]
+            return [variants[0].add_question(question, ("varFiles",))]
         return [replace(variant, is_guess=False) for variant in variants]
 
     def is_vouched_for(self, stack: FoundStack) -> bool:
@@ -234,12 +234,12 @@ def _are_own_files_deleted(
 
 
 def _omit_missing_files(variant: StackVariant, files: RepositoryFiles) -> StackVariant:
-    """Return a variant of the base for the head, with a doubt if one of its files is gone."""
+    """Return a variant of the base for the head, with a question if one of its files is gone."""
     missing = [path for path in variant.files if path not in files.revisions[1].files]
     if not missing:
         return variant
     question = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
-    return replace(variant, var_files=(), backend_files=()).add_doubt(question, ())
+    return replace(variant, var_files=(), backend_files=()).add_question(question, ())
 
 
 def _name_variant(names: PathNames, variant: StackVariant, *, is_alone: bool) -> PathNames:
@@ -254,7 +254,7 @@ def _name_variant(names: PathNames, variant: StackVariant, *, is_alone: bool) ->
 
 
 def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
-    """Add a doubt if a folder such as `staging/db` gets the files or the workspace of `prod`."""
+    """Add a question if a folder such as `staging/db` gets the files or the workspace of `prod`."""
     folder_stage = rank_stage(names.environment)
     if folder_stage is None:
         return variant
@@ -267,7 +267,7 @@ def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
                 f"Its folder is for {names.environment}, but {posixpath.basename(name)} seems to "
                 "be for another stage. To which environment does it belong?"
             )
-            return variant.add_doubt(question, ("varFiles", "workspace"))
+            return variant.add_question(question, ("varFiles", "workspace"))
     return variant
 
 

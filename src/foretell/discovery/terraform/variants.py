@@ -33,7 +33,7 @@ class StackVariant:
     backend_files: tuple[str, ...] = ()
     backend_values: Mapping[str, Any] = field(default_factory=dict, hash=False)
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
-    doubts: tuple[StackQuestion, ...] = ()
+    questions: tuple[StackQuestion, ...] = ()
     is_guess: bool = True
 
     @property
@@ -47,9 +47,9 @@ class StackVariant:
         backend_values = repr(sorted(self.backend_values.items()))
         return self.workspace or DEFAULT_WORKSPACE, self.backend_files, backend_values
 
-    def add_doubt(self, question: str, keys: tuple[str, ...]) -> "StackVariant":
+    def add_question(self, question: str, keys: tuple[str, ...]) -> "StackVariant":
         """Return the variant with one more question."""
-        return replace(self, doubts=(*self.doubts, StackQuestion(question, keys)))
+        return replace(self, questions=(*self.questions, StackQuestion(question, keys)))
 
     def describe(self, folder: str) -> dict[str, Any]:
         """Return the variant's part of a resource's config. Paths are relative to `folder`."""

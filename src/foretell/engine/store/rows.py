@@ -16,7 +16,7 @@ from foretell.model.context import (
     TargetBranch,
     TargetIdentity,
 )
-from foretell.model.doubt import Assumption
+from foretell.model.diagnostic import Assumption
 from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     Deployment,

@@ -15,7 +15,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.specs import ApplicationSet, RenderGap
 from foretell.model.context import merge_config
-from foretell.model.doubt import make_answer
+from foretell.model.diagnostic import make_answer
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
 

@@ -31,7 +31,7 @@ from foretell.kubernetes.sources.specs import (
     RenderGap,
     SourceSpec,
 )
-from foretell.model.doubt import make_answer
+from foretell.model.diagnostic import make_answer
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps
 

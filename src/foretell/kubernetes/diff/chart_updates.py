@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.effects import OwnerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
-from foretell.model.doubt import Doubt, make_answer
+from foretell.model.diagnostic import Diagnostic, make_answer
 from foretell.model.result import Action, ResourceChange
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
@@ -27,12 +27,13 @@ class ChartUpdates:
     """What the charts of some releases add to their diff.
 
     `is_fully_shown` means that their templates stay the same, and that their values change only in
-    versions. Each of the `doubts` says why a change that shows in no object may still have an
-    effect. `has_unused_values` means that values change without such a doubt, and no object does.
+    versions. Each of the `diagnostics` says why a change that shows in no object may still have an
+    effect. `has_unused_values` means that values change without such a diagnostic, and no object
+    does.
     """
 
     is_fully_shown: bool
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     has_unused_values: bool = False
 
 
@@ -62,8 +63,8 @@ def assess_chart_updates(
         ]
         diff = "".join(change.diff or change.title for change in own_changes)
         for old, new in zip(before, release.charts, strict=False):
-            if doubts := tuple(_doubt_ci_values(old, new, own_changes)):
-                updates.append(ChartUpdates(is_fully_shown=False, doubts=doubts))
+            if diagnostics := tuple(_diagnose_ci_values(old, new, own_changes)):
+                updates.append(ChartUpdates(is_fully_shown=False, diagnostics=diagnostics))
             elif release.has_other_changes:  # the diff lacks the objects that other rows show
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
             elif (
@@ -73,20 +74,20 @@ def assess_chart_updates(
                     f"the templates of the chart {new.name} change, and no object does. But the "
                     "plan knows only its default values, and yours may turn those templates on"
                 )
-                updates.append(ChartUpdates(False, (Doubt(Reason.UNSEEN_CHANGE, detail),)))
+                updates.append(ChartUpdates(False, (Diagnostic(Reason.UNSEEN_CHANGE, detail),)))
             else:
                 updates.append(_assess_chart(old, new, diff, release.owner))
     return ChartUpdates(
         is_fully_shown=all(update.is_fully_shown for update in updates),
-        doubts=tuple(doubt for update in updates for doubt in update.doubts),
+        diagnostics=tuple(diagnostic for update in updates for diagnostic in update.diagnostics),
         has_unused_values=any(update.has_unused_values for update in updates),
     )
 
 
-def _doubt_ci_values(
+def _diagnose_ci_values(
     old: ChartVersion, new: ChartVersion, changes: Sequence[ResourceChange]
-) -> Iterator[Doubt]:
-    """Yield a doubt for each template whose change may only show with the values that CI sets."""
+) -> Iterator[Diagnostic]:
+    """Report each template whose change may only show with the values that CI sets."""
     old_dependencies = {item.template: item for item in old.ci_dependencies}
     new_dependencies = {item.template: item for item in new.ci_dependencies}
     has_unused_values = _changes_values(old, new) and not changes
@@ -107,14 +108,14 @@ def _doubt_ci_values(
                 f"{join_names(dependency.keys)}, which your CI passes with `--set`. To plan with "
                 "the real value, add it to `values` in the inventory"
             )
-            yield Doubt(Reason.HIDDEN_VALUE, detail)
+            yield Diagnostic(Reason.HIDDEN_VALUE, detail)
 
 
 def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:
     """`diff` has the changes of all objects of the chart's release."""
     if not diff:
-        if doubt := _find_doubt(old, new, owner):
-            return ChartUpdates(is_fully_shown=False, doubts=(doubt,))
+        if diagnostic := _find_diagnostic(old, new, owner):
+            return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         if _changes_values(old, new):
             return ChartUpdates(is_fully_shown=False, has_unused_values=True)
     shows_versions = all(_has_word(diff, version) for version in _list_chosen_versions(old, new))
@@ -129,7 +130,7 @@ def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
     return (old.values, old.defaults) != (new.values, new.defaults)
 
 
-def _find_doubt(old: ChartVersion, new: ChartVersion, owner: str) -> Doubt | None:
+def _find_diagnostic(old: ChartVersion, new: ChartVersion, owner: str) -> Diagnostic | None:
     """Return why a change of the chart or its values may do more than change no object."""
     if _changes_values(old, new):
         subject = f"the values of the chart {new.name} change"
@@ -151,7 +152,7 @@ def _find_doubt(old: ChartVersion, new: ChartVersion, owner: str) -> Doubt | Non
     else:
         return None
     detail = f"{subject}, and no object does. But {reason}"
-    return Doubt(Reason.UNSEEN_CHANGE, detail, owner, answer=answer)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, owner, answer=answer)
 
 
 def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:

@@ -12,8 +12,8 @@ from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
 from foretell.kubernetes.diff.variants import make_variant
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key
-from foretell.model.doubt import Doubt, describe_doubts, is_unknown
 from foretell.model.impact import raise_impact
 from foretell.model.result import (
     Action,
@@ -42,8 +42,8 @@ class Comparison:
     `current` and `proposed` are canonical YAML. Secrets, ignored differences and random
     values are replaced with markers. `changes` lists the changed objects, sorted by identity.
 
-    `suppressed` counts objects with only ignored differences. `doubts` are about those for which it
-    is unknown whether they change. `empty` is true if neither side has an object.
+    `suppressed` counts objects with only ignored differences. `diagnostics` are about those for
+    which it is unknown whether they change. `empty` is true if neither side has an object.
 
     `objects` is the proposed side with all its secrets. Use it for a keyed digest only. Never show
     or store it. The same goes for `unmasked`, which is for rules.
@@ -54,7 +54,7 @@ class Comparison:
     changes: tuple[ResourceChange, ...]
     warnings: tuple[str, ...] = ()
     suppressed: int = 0
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
     deletes_everything: bool = False
     empty: bool = False
     objects: tuple[dict[str, Any], ...] = field(default=(), repr=False)
@@ -63,7 +63,7 @@ class Comparison:
     @property
     def incomparable(self) -> int:
         """The number of objects for which it is unknown whether they change."""
-        return len(self.doubts)
+        return len(self.diagnostics)
 
     @property
     def has_changes(self) -> bool | None:
@@ -73,7 +73,7 @@ class Comparison:
         """
         if any(change.action is not Action.NO_OP for change in self.changes):
             return True
-        return None if is_unknown(self.doubts) else False
+        return None if is_unknown(self.diagnostics) else False
 
     @property
     def diff(self) -> str:
@@ -124,18 +124,18 @@ def compare(
     unmasked = replace(unmasked, variants=tuple(variants))
     redacted_secrets = _find_redacted_secrets(sides)
     uncertain = [
-        Doubt(Reason.NOT_COMPARABLE, f"it {verb_phrase}", secrets.mask_title(identity.title))
+        Diagnostic(Reason.NOT_COMPARABLE, f"it {verb_phrase}", secrets.mask_title(identity.title))
         for identity, verb_phrase in sorted(sides.uncertain.items())
     ]
-    doubts = tuple(
-        Doubt(Reason.NOT_COMPARABLE, "Argo CD hides its values", secrets.mask_title(title))
+    diagnostics = tuple(
+        Diagnostic(Reason.NOT_COMPARABLE, "Argo CD hides its values", secrets.mask_title(title))
         for title in redacted_secrets
     )
     warnings = (
         *sides.warnings,
         *owner_warnings,
         *_describe_redacted_secrets(redacted_secrets),
-        *describe_doubts(uncertain),
+        *describe_diagnostics(uncertain),
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
         *sides.unstable.make_warnings(),
@@ -153,7 +153,7 @@ def compare(
         suppressed=sum(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),
-        doubts=(*doubts, *uncertain),
+        diagnostics=(*diagnostics, *uncertain),
         # The chart still renders the objects that leave its release.
         deletes_everything=not (sides.new or owners.leaving) and are_all_deleted(changes),
         empty=not sides.old and not sides.new,
@@ -275,9 +275,9 @@ def make_kind_result(
 
 
 def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
-    """Return the warnings that no doubt stands for. `subject` is a phrase such as "the chart"."""
-    doubts = set(describe_doubts(comparison.doubts))
-    warnings = [warning for warning in comparison.warnings if warning not in doubts]
+    """Return the warnings without a diagnostic. `subject` is a phrase such as "the chart"."""
+    diagnostics = set(describe_diagnostics(comparison.diagnostics))
+    warnings = [warning for warning in comparison.warnings if warning not in diagnostics]
     if comparison.suppressed:
         warnings.append(
             f"{pluralize(comparison.suppressed, 'object')} with only suppressed changes"

@@ -37,7 +37,7 @@ from foretell.kubernetes.diff.releases import (
 )
 from foretell.kubernetes.diff.sides import Sides
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import assess_change
 from foretell.model.result import Action, Effect, Impact, ResourceChange
 from foretell.reasons import Reason
@@ -87,10 +87,10 @@ class Owners:
         has_changed = any(x.renamed_part or x.releases_earlier_edits for x in self.changes)
         return has_changed or any(find_release_moves(current, proposed))
 
-    def list_doubts(self) -> list[Doubt]:
-        """Return a doubt for each owner that applies more than this change."""
+    def list_diagnostics(self) -> list[Diagnostic]:
+        """Return a diagnostic for each owner that applies more than this change."""
         resumed = (owner.latest.owner for owner in self.changes if owner.is_resumed)
-        return [Doubt(Reason.RESUMED, _describe_resumption(title), title) for title in resumed]
+        return [Diagnostic(Reason.RESUMED, _describe_resumption(title), title) for title in resumed]
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides

@@ -38,8 +38,8 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
         message = f"{item} still {link.verb} {link.target}, which this change {verb}"
         if cause.address != link.target:
             message = f"{item} still {link.verb} {link.target}, which {cause} no longer creates"
-        doubt = _find_doubt(cluster, item, link, cause)
-        severity, message = Severity.NOTE if doubt else Severity.BREAKS, message + doubt
+        diagnostic = _find_diagnostic(cluster, item, link, cause)
+        severity, message = Severity.NOTE if diagnostic else Severity.BREAKS, message + diagnostic
         yield item.report(severity, Check.MISSING_OBJECT, link.path, message, cause)
 
 
@@ -217,7 +217,9 @@ def _find_similar(cluster: Transition, previous: Address, target: Address) -> Cl
     return None
 
 
-def _find_doubt(cluster: Transition, item: ClusterObject, link: Link, cause: ClusterObject) -> str:
+def _find_diagnostic(
+    cluster: Transition, item: ClusterObject, link: Link, cause: ClusterObject
+) -> str:
     """Return the end of a message that says why a removal may be harmless, or ""."""
     if link.target.kind == "StorageClass" and _is_existing_claim(cluster, item):
         return ". A bound claim keeps its volume"

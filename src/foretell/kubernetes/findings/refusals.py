@@ -78,9 +78,9 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
             continue
         for path in facts.immutable_fields:
             message = f"{item}: `{path}` is immutable"
-            if doubt := _find_doubt(old, item, path):
-                message += f". The update fails {doubt}"
-            severity = Severity.NOTE if doubt else Severity.FAILS
+            if diagnostic := _find_diagnostic(old, item, path):
+                message += f". The update fails {diagnostic}"
+            severity = Severity.NOTE if diagnostic else Severity.FAILS
             yield item.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
 
 
@@ -208,7 +208,7 @@ def asks_for_recreation(item: ClusterObject) -> bool:
     return is_forced or "Force=true" in options
 
 
-def _find_doubt(old: ClusterObject, item: ClusterObject, path: str) -> str:
+def _find_diagnostic(old: ClusterObject, item: ClusterObject, path: str) -> str:
     """Return the condition under which the update fails, or "" if it always does."""
     before, after = get_dotted(old.value, path), get_dotted(item.value, path)
     if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:

@@ -19,11 +19,11 @@ from foretell.kubernetes.agent import (
 )
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.compare import ComparedTarget, RowComparer
-from foretell.kubernetes.gitops.doubts import TargetChange, find_doubts
+from foretell.kubernetes.gitops.diagnostics import TargetChange, find_diagnostics
 from foretell.kubernetes.gitops.incomparable import (
     align_references,
-    doubt_duplicate_objects,
-    doubt_left_out_objects,
+    diagnose_duplicate_objects,
+    diagnose_left_out_objects,
     find_left_out_objects,
 )
 from foretell.kubernetes.gitops.origins import add_origins
@@ -36,8 +36,8 @@ from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import DispatchContext, Source
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.doubt import Doubt
 from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions, is_same_commit
 from foretell.reasons import Reason
@@ -59,7 +59,7 @@ class OpenSide:
 
     checkout: SourceTree
     context: RenderContext
-    notes: tuple[Doubt, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     links_files: bool = False
     """Whether its files are those of the pull request, so that a report can link to them."""
 
@@ -145,8 +145,8 @@ class SourceAgent(KubernetesAgent[C]):
             assumed_aliases=last_context.config.assumed_aliases,
             assumes_sources=context.assumes_sources,
         )
-        doubts = _find_source_doubts(change, sides)
-        doubts += dict.fromkeys(note for side in opened for note in side.notes)
+        diagnostics = _find_source_diagnostics(change, sides)
+        diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -161,7 +161,7 @@ class SourceAgent(KubernetesAgent[C]):
             changes=finder.changes if finder else None,
             unknown_current_hint=self.unknown_current_hint,
         )
-        diff = await self._compare(target, pairs, cascade, doubts)
+        diff = await self._compare(target, pairs, cascade, diagnostics)
         diff = replace(diff, compared=_list_commits(sides, opened))
         return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
 
@@ -208,21 +208,27 @@ class SourceAgent(KubernetesAgent[C]):
         return await self._finders.get_or_create(repr(context.revisions), create)
 
     async def _compare(
-        self, target: ComparedTarget, pairs: SourcePairs, cascade: Cascade, doubts: list[Doubt]
+        self,
+        target: ComparedTarget,
+        pairs: SourcePairs,
+        cascade: Cascade,
+        diagnostics: list[Diagnostic],
     ) -> Done:
-        """Set aside the objects that can't be compared, with a doubt for each, and compare."""
+        """Set aside the objects that can't be compared, with a diagnostic for each, and compare."""
         left_out = find_left_out_objects(pairs)
         failing = set()
         for render in pairs.proposed:
             if any(gap.is_error and not gap.check for gap in render.gaps):
                 failing.add(render.source.title)
-        doubts = [*doubts, *doubt_duplicate_objects(pairs)]
-        doubts += doubt_left_out_objects(pairs, left_out, failing)
+        diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
+        diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
         if left_out.current or left_out.proposed:
             pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
-            doubts += reverted
+            diagnostics += reverted
             left_out = find_left_out_objects(pairs)
-        return await RowComparer(self.tools, target, pairs, cascade, left_out, doubts).compare()
+        return await RowComparer(
+            self.tools, target, pairs, cascade, left_out, diagnostics
+        ).compare()
 
     async def check_out(self, side: ConfiguredSide[C], config: FolderConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
@@ -234,13 +240,13 @@ class SourceAgent(KubernetesAgent[C]):
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-            notes.append(Doubt(Reason.REMARK, detail))
+            notes.append(Diagnostic(Reason.REMARK, detail))
         if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
             detail = (
                 "the config follows the target branch, so the pull request's files aren't "
                 "rendered. Set revision to {{ version.tag }}"
             )
-            notes.append(Doubt(Reason.MISSING_SETTING, detail))
+            notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
         render_context = self.make_context(checkout, config, context)
         # Files are for links, and to prove that a gap is untouched. The walk narrows this down.
@@ -364,16 +370,19 @@ async def _render_installs(
     return replace(pairs, pairs=updated)
 
 
-def _find_source_doubts(change: TargetChange, sides: ConfiguredSides[C]) -> list[Doubt]:
-    """Return the doubts of the affected sources, or with `--all` those of all sources."""
+def _find_source_diagnostics(change: TargetChange, sides: ConfiguredSides[C]) -> list[Diagnostic]:
+    """Return the diagnostics of the affected sources, or with `--all` those of all sources."""
     secrets = Secrets(values=sides.connection_secrets)
-    doubts = []
+    diagnostics = []
     for pair in change.pairs.pairs:
         if pair.is_affected or sides.context.plans_all:
-            doubts += find_doubts(pair, change)
+            diagnostics += find_diagnostics(pair, change)
     if not sides.connection_secrets:
-        return doubts
-    return [replace(doubt, detail=secrets.mask_text(doubt.detail)) for doubt in doubts]
+        return diagnostics
+    return [
+        replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
+        for diagnostic in diagnostics
+    ]
 
 
 def _changes_version(context: DispatchContext) -> bool:

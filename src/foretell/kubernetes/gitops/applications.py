@@ -13,7 +13,7 @@ from typing import Any
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.pairs import OwnerKey, Render, SourcePair, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.text.wording import shorten
 
 CLUSTER_ROW = ""
@@ -61,12 +61,12 @@ class Row:
     titles: set[str] = field(default_factory=set)
     owners: set[str] = field(default_factory=set)
     pairs: list[SourcePair] = field(default_factory=list)
-    doubts: list[Doubt] = field(default_factory=list)
+    diagnostics: list[Diagnostic] = field(default_factory=list)
 
     @property
     def is_unaffected(self) -> bool:
         """Whether both sides have the same objects, and the row's own sources are unchanged."""
-        if self.doubts or len(self.sides) < 2 or any(pair.is_affected for pair in self.pairs):
+        if self.diagnostics or len(self.sides) < 2 or any(pair.is_affected for pair in self.pairs):
             return False
         return self.sides[0].list_definitions() == self.sides[1].list_definitions()
 
@@ -211,24 +211,27 @@ def _index_rows(rows: Iterable[Row], *, with_owners: bool) -> Mapping[str, list[
 def assign_to_rows(
     rows: Mapping[str, Row],
     pairs: Iterable[SourcePair],
-    doubts: Collection[Doubt],
+    diagnostics: Collection[Diagnostic],
     *,
     inherit: bool,
 ) -> None:
-    """Add each source and each doubt to the row of the object that it concerns.
+    """Add each source and each diagnostic to the row of the object that it concerns.
 
-    With `inherit`, a row also gets the doubts of the objects that deploy it. Use that if their rows
-    aren't shown. A listed row without objects gets all doubts, because it may be in any of them.
+    With `inherit`, a row also gets the diagnostics of the objects that deploy it. Use that if their
+    rows aren't shown. A listed row without objects gets all diagnostics, because it may be in any
+    of them.
     """
     own_rows = _index_rows(rows.values(), with_owners=False)
     for pair in pairs:
         for row in own_rows[pair.source.title] or [rows[CLUSTER_ROW]]:
             row.pairs.append(pair)
     rows_below = _index_rows(rows.values(), with_owners=True) if inherit else own_rows
-    for doubt in doubts:
-        index = rows_below if doubt.hides_objects else own_rows
-        for row in index[doubt.subject] or [rows[CLUSTER_ROW]]:
-            row.doubts.append(doubt)
+    for diagnostic in diagnostics:
+        index = rows_below if diagnostic.hides_objects else own_rows
+        for row in index[diagnostic.subject] or [rows[CLUSTER_ROW]]:
+            row.diagnostics.append(diagnostic)
     for row in rows.values():
         if not row.titles:
-            row.doubts += (doubt for doubt in doubts if doubt.hides_objects)
+            row.diagnostics += (
+                diagnostic for diagnostic in diagnostics if diagnostic.hides_objects
+            )

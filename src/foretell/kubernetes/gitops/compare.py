@@ -37,8 +37,8 @@ from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.context import DispatchContext
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
-from foretell.model.doubt import Doubt, is_unknown
 from foretell.model.result import (
     UNRENDERED,
     ChangeValues,
@@ -56,13 +56,13 @@ from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.system.reads import Changes
 
 _NOTHING_UNRENDERED = KindResult(UNRENDERED, "", "", has_changes=None)
-_SKIPPED_NEIGHBORS = Doubt(
+_SKIPPED_NEIGHBORS = Diagnostic(
     Reason.SKIPPED_NEIGHBORS,
     "too many other charts may relate to this change, so the checks saw only some of them. To "
     "check against all of them, plan with `--all`",
     is_standing=True,
 )
-_ADMISSION_POLICIES = Doubt(
+_ADMISSION_POLICIES = Diagnostic(
     Reason.NOT_CHECKED,
     "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
     "output of `foretell render`",
@@ -95,14 +95,14 @@ class ComparedTarget:
 
 @dataclass(frozen=True)
 class RowComparer:
-    """Turns the pairs of a target, and the `doubts` about them, into its diff."""
+    """Turns the pairs of a target, and the `diagnostics` about them, into its diff."""
 
     tools: AgentTools
     target: ComparedTarget
     pairs: SourcePairs
     cascade: Cascade
     left_out: LeftOut
-    doubts: Sequence[Doubt]
+    diagnostics: Sequence[Diagnostic]
 
     async def compare(self) -> Done:
         """Return the target's diff, with a part for each application that has a row."""
@@ -166,7 +166,7 @@ class RowComparer:
         if pairs.has_proposed:
             rules.append(self.cascade.proposed)
         rows = divide_into_rows(pairs.sides, rules, row_names, listed)
-        assign_to_rows(rows, pairs.pairs, self.doubts, inherit=bool(context.part))
+        assign_to_rows(rows, pairs.pairs, self.diagnostics, inherit=bool(context.part))
         if context.part:
             del rows[CLUSTER_ROW]
         return rows
@@ -278,25 +278,27 @@ class RowComparer:
         diffs = [await self._compare_cluster(row, cluster, secrets) for cluster in clusters]
         result = _merge_cluster_results([diff.results[0] for diff in diffs])
 
-        doubts, notes = list(row.doubts), list[str]()
+        diagnostics, notes = list(row.diagnostics), list[str]()
         for diff in diffs:
-            doubts += diff.doubts
+            diagnostics += diff.diagnostics
             notes += diff.notes
         if self.pairs.has_admission_policies and result.has_changes:
-            doubts.append(_ADMISSION_POLICIES)
+            diagnostics.append(_ADMISSION_POLICIES)
         if result.has_changes and not self.pairs.skipped_neighbors.keys().isdisjoint(clusters):
-            doubts.append(_SKIPPED_NEIGHBORS)
+            diagnostics.append(_SKIPPED_NEIGHBORS)
         is_followed = self.target.config.follow or not changes_an_owner(result)
         results = [result]
-        if any(doubt.hides_objects or doubt.is_assumption for doubt in row.doubts):
+        if any(
+            diagnostic.hides_objects or diagnostic.is_assumption for diagnostic in row.diagnostics
+        ):
             # The hash would not cover what is missing.
             results = [replace(result, content_hash="", plan_key_id="")]
-        if is_unknown(row.doubts):
+        if is_unknown(row.diagnostics):
             results.append(await self._diff_unrendered_inputs(row, result, secrets))
         return Done(
             tuple(results),
             notes=tuple(dict.fromkeys(notes)),
-            doubts=tuple(doubts),
+            diagnostics=tuple(diagnostics),
             is_fully_shown=is_followed and all(diff.is_fully_shown for diff in diffs),
             is_input_complete=self._gives_rules_all_objects(row, diffs),
         )
@@ -306,9 +308,10 @@ class RowComparer:
         if any(diff.results[0].has_changes is None for diff in diffs):
             return False
         reasons = {
-            doubt.reason
-            for doubt in row.doubts
-            if is_unknown([doubt]) or doubt.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
+            diagnostic.reason
+            for diagnostic in row.diagnostics
+            if is_unknown([diagnostic])
+            or diagnostic.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
         }
         if not reasons:
             return True
@@ -351,7 +354,7 @@ class RowComparer:
         return Done(
             (_tag_cluster(result, self._make_mask(secrets)(cluster)),),
             notes=notes,
-            doubts=(*diff.doubts, *updates.doubts),
+            diagnostics=(*diff.diagnostics, *updates.diagnostics),
             is_fully_shown=updates.is_fully_shown,
         )
 
@@ -388,7 +391,8 @@ class RowComparer:
             text if second_render == text else second_render,
             name=self.target.name,
             values=side.values,
-            is_partial=is_only_a_part or any(doubt.hides_objects for doubt in row.doubts),
+            is_partial=is_only_a_part
+            or any(diagnostic.hides_objects for diagnostic in row.diagnostics),
             related=join_documents(related),
             parsed={join_documents([item]): item.value for item in (*all_objects, *side.related)},
             releases=tuple(list_releases(side, objects, cluster)),
@@ -403,7 +407,9 @@ class RowComparer:
 
         The spec of a Flux or Argo CD object isn't among them, because it's compared as an object.
         """
-        subjects = {doubt.subject for doubt in row.doubts if is_unknown([doubt])}
+        subjects = {
+            diagnostic.subject for diagnostic in row.diagnostics if is_unknown([diagnostic])
+        }
         pairs = [pair for pair in row.pairs if pair.source.title in subjects]
         secrets = secrets.union(result.unmasked.secrets if result.unmasked else ())
         inputs = self._make_changed_inputs(pairs, secrets)
@@ -437,7 +443,7 @@ class RowComparer:
         )
 
     def _add_sources(self, diff: Done, row: Row, secrets: frozenset[str]) -> Done:
-        """Add what a row's sources read and fetch, and mask its doubts."""
+        """Add what a row's sources read and fetch, and mask its diagnostics."""
         mask = self._make_mask(secrets | self.target.credentials)
         files, remotes = set[str](), []
         for pair in row.pairs:
@@ -448,23 +454,28 @@ class RowComparer:
                 for change in changes:
                     before = change.before and mask(change.before)
                     remotes.append(replace(change, before=before, after=mask(change.after)))
-        doubts = []
-        for doubt in diff.doubts:
-            # The report's row already names the application. Without that name in the doubts, the
-            # report can merge those of several applications.
-            subject = "" if row.name and _is_about_row(doubt, row) else mask(doubt.subject)
-            doubts.append(
+        diagnostics = []
+        for diagnostic in diff.diagnostics:
+            # The report's row already names the application. Without that name in the diagnostics,
+            # the report can merge those of several applications.
+            subject = (
+                "" if row.name and _is_about_row(diagnostic, row) else mask(diagnostic.subject)
+            )
+            diagnostics.append(
                 replace(
-                    doubt, detail=mask(doubt.detail), subject=subject, answer=mask(doubt.answer)
+                    diagnostic,
+                    detail=mask(diagnostic.detail),
+                    subject=subject,
+                    answer=mask(diagnostic.answer),
                 )
             )
         return replace(
             diff,
-            doubts=tuple(doubts),
+            diagnostics=tuple(diagnostics),
             remotes=tuple(remotes),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
             uses=tuple(list_uses(self.pairs, self.target.config, row, mask, self.target.changes)),
-            lacks_only_owners=not diff.failure and lacks_only_owners(row, diff.doubts),
+            lacks_only_owners=not diff.failure and lacks_only_owners(row, diff.diagnostics),
         )
 
 
@@ -474,10 +485,10 @@ def _has_others(row: Row) -> bool:
     return has_releases or any(side.related for side in row.sides)
 
 
-def _is_about_row(doubt: Doubt, row: Row) -> bool:
-    if doubt.reason in (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE):
+def _is_about_row(diagnostic: Diagnostic, row: Row) -> bool:
+    if diagnostic.reason in (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE):
         return False
-    return any(pair.source.title == doubt.subject for pair in row.pairs)
+    return any(pair.source.title == diagnostic.subject for pair in row.pairs)
 
 
 def _list_own_releases(row: Row, side: Manifests | None) -> list[ReleaseObjects]:

@@ -38,8 +38,8 @@ from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import derive_key_with_id, digest
-from foretell.model.doubt import Doubt
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
@@ -178,7 +178,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         spec = DeploySpec((), side.config.namespace)
         before = await _read_text(context, ObjectSource(None, spec, pair.source.rules), text)
         if live.note:
-            after = replace(after, notes=(*after.notes, Doubt(Reason.REMARK, live.note)))
+            after = replace(after, notes=(*after.notes, Diagnostic(Reason.REMARK, live.note)))
         pair = SourcePair(replace(before, values=(live.values,)), after)
         return replace(pairs, pairs=[pair], has_current=True)
 
@@ -261,7 +261,7 @@ async def _read_text(context: RenderContext, source: ObjectSource, text: str) ->
     return await add_output(context, Render(source), source.spec, output)
 
 
-def _diagnose_submodules(chart: SourceTree) -> Iterator[Doubt]:
+def _diagnose_submodules(chart: SourceTree) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each submodule with subcharts or templates, which helm would skip."""
     if not chart.commit:  # without `repoURL`, an empty directory needn't be a submodule
         return
@@ -269,7 +269,7 @@ def _diagnose_submodules(chart: SourceTree) -> Iterator[Doubt]:
         directory = safe_join(chart.root, posixpath.join(chart.path, name))
         if directory.is_dir():
             for path in list_submodules(directory.parent, directory.name):
-                yield Doubt(Reason.UNSUPPORTED, f"{path} is empty: submodules aren't read")
+                yield Diagnostic(Reason.UNSUPPORTED, f"{path} is empty: submodules aren't read")
 
 
 def _describe_config(config: HelmConfig, reference: ChartReference | None) -> JsonObject:

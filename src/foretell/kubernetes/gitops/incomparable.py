@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, KUSTOMIZE_HASH
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RenderGap
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
 
@@ -155,17 +155,17 @@ def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
             yield from Counter(render.generators) - Counter(other.generators)
 
 
-def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs, list[Doubt]]:
+def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs, list[Diagnostic]]:
     """Make the proposed objects refer to the objects that are left out by their current names.
 
     Kustomize adds a prefix, suffix or hash to a reference only if it built the referenced object.
     So a Deployment may refer to `db-7h2k5m9c4t` on the side that built this Secret, and to `db` on
     the other side. This function reverts that difference. It could also be a real edit, so each
-    object with a reverted reference gets a doubt.
+    object with a reverted reference gets a diagnostic.
     """
     current_objects = {item.key: item for item in list_objects(pairs.current)}
     incomparable = left_out.current | left_out.proposed
-    doubts, aligned = [], []
+    diagnostics, aligned = [], []
 
     def revert_references(item: RenderedObject) -> RenderedObject:
         before = current_objects.get(item.key, item)
@@ -175,7 +175,7 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
         value = _revert_names(before.value, item.value, siblings)
         if (text := dump(value)) != item.text:
             detail = "references to objects that only one side can render aren't compared"
-            doubts.append(Doubt(Reason.ONE_SIDE, detail, item.title))
+            diagnostics.append(Diagnostic(Reason.ONE_SIDE, detail, item.title))
         return replace(item, text=text, value=value)
 
     for pair in pairs.pairs:
@@ -185,7 +185,7 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
             second_render=list(map(revert_references, pair.after.second_render)),
         )
         aligned.append(replace(pair, after=after))
-    return replace(pairs, pairs=aligned), doubts
+    return replace(pairs, pairs=aligned), diagnostics
 
 
 def _revert_names(
@@ -225,10 +225,10 @@ def _is_original_name(name: str, item: RenderedObject) -> bool:
     return original == final
 
 
-def doubt_left_out_objects(
+def diagnose_left_out_objects(
     pairs: SourcePairs, left_out: LeftOut, failing: Collection[str]
-) -> Iterator[Doubt]:
-    """Yield a doubt for each object that is left out, unless a `failing` owner explains it."""
+) -> Iterator[Diagnostic]:
+    """Yield a diagnostic for each object that is left out, unless a `failing` owner explains it."""
     sides = (
         (left_out.proposed, pairs.current, "added"),
         (left_out.current, pairs.proposed, "deleted"),
@@ -241,7 +241,7 @@ def doubt_left_out_objects(
             if action == "added" or not any(owner in failing for owner in item.owners):
                 change = "modified" if item.key in keys else action
                 detail = f"may be {change}, but one side isn't fully rendered"
-                yield Doubt(Reason.ONE_SIDE, detail, item.title)
+                yield Diagnostic(Reason.ONE_SIDE, detail, item.title)
 
 
 def find_overwritten_objects(
@@ -260,8 +260,8 @@ def find_overwritten_objects(
     return overwritten
 
 
-def doubt_duplicate_objects(pairs: SourcePairs) -> Iterator[Doubt]:
-    """Yield a doubt for each object that has several different definitions, if they change.
+def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
+    """Yield a diagnostic for each object that has several different definitions, if they change.
 
     The diff shows only one definition of an object, so it can hide a change of the others.
     """
@@ -275,10 +275,10 @@ def doubt_duplicate_objects(pairs: SourcePairs) -> Iterator[Doubt]:
             if not _have_separate_owners(definitions):
                 if texts != other_texts:
                     detail = "it has several definitions. Plan each cluster as its own target"
-                    yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
+                    yield Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, title)
             elif len(texts - other_texts) > 1:  # one changed definition would be shown
                 detail = "several applications change it, and only one of these changes is shown"
-                yield Doubt(Reason.SEVERAL_DEFINITIONS, detail, title)
+                yield Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, title)
 
 
 def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:

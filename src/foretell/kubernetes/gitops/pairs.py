@@ -15,7 +15,7 @@ from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderGap
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import RemoteVersion
 
 OwnerKey = tuple[str, str]
@@ -38,7 +38,7 @@ class ObjectSource:
     rules: ReleaseObjects | None
     references: Sequence[FluxReference] = ()
     inputs: Inputs = field(default_factory=Inputs)
-    notes: tuple[Doubt, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @property
@@ -92,7 +92,7 @@ class Render:
     second_render: Sequence[RenderedObject] = ()
     variants: Sequence[RenderedObject] = ()
     gaps: tuple[RenderGap, ...] = ()
-    notes: tuple[Doubt, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     charts: tuple[ChartVersion, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()

@@ -17,7 +17,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePai
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
-from foretell.model.doubt import Doubt, is_unknown
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.result import SourceUse
 from foretell.system.reads import Changes
 from foretell.text.nested import find_maps, get_field
@@ -50,7 +50,7 @@ def list_uses(
         owner = mask(pair.source.title)
         obstacle = None
         if gap := _find_obstacle(pair):
-            obstacle = Doubt(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
+            obstacle = Diagnostic(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
 
         locations, namespace = _locate(pair.source)
         missing_source = _find_missing_source(pairs, pair.source)
@@ -84,15 +84,15 @@ def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iter
             yield SourceUse((), mask(pair.source.title), excluded_files=excluded)
 
 
-def lacks_only_owners(row: Row, doubts: Sequence[Doubt]) -> bool:
+def lacks_only_owners(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
     """Return whether a row is unknown only because owners can't be followed, on either side."""
     blocked = set()
     for pair in row.pairs:
         differs = list_own_gaps(pair.before, pair.after) or list_own_gaps(pair.after, pair.before)
         if _find_obstacle(pair) and not (pair.before and pair.after and differs):
             blocked.add(pair.source.title)
-    others = (doubt for doubt in doubts if doubt.subject not in blocked)
-    return is_unknown(doubts) and not is_unknown(others)
+    others = (diagnostic for diagnostic in diagnostics if diagnostic.subject not in blocked)
+    return is_unknown(diagnostics) and not is_unknown(others)
 
 
 def _passes_values(source: ObjectSource) -> bool:

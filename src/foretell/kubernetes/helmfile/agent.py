@@ -33,7 +33,7 @@ from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes, Reads
@@ -169,7 +169,9 @@ def _is_regular_file(path: Path) -> bool:
     return path.is_file() and not path.is_symlink()
 
 
-def _mark_abandoned(current: ReleaseSet, proposed: ReleaseSet) -> tuple[ReleaseSet, list[Doubt]]:
+def _mark_abandoned(
+    current: ReleaseSet, proposed: ReleaseSet
+) -> tuple[ReleaseSet, list[Diagnostic]]:
     """Mark the releases that helmfile no longer manages, and return a note about them."""
     managed = {release.key for release in proposed.releases}
     releases = [item if item.key in managed else item.abandon() for item in current.releases]
@@ -178,7 +180,7 @@ def _mark_abandoned(current: ReleaseSet, proposed: ReleaseSet) -> tuple[ReleaseS
         f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
         "uninstall a release, keep it and set `installed: false`"
     )
-    return replace(current, releases=releases), [Doubt(Reason.REMARK, detail)] if names else []
+    return replace(current, releases=releases), [Diagnostic(Reason.REMARK, detail)] if names else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,16 +230,16 @@ class _SourceMaker:
             inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
         return ObjectSource(owner, part.gap, rules=None, inputs=inputs)
 
-    def _list_notes(self) -> tuple[Doubt, ...]:
+    def _list_notes(self) -> tuple[Diagnostic, ...]:
         needs = join_names(sorted(self.releases.needs), limit=6)
         detail = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        notes = [Doubt(Reason.NOT_EVALUATED, detail)] if needs else []
+        notes = [Diagnostic(Reason.NOT_EVALUATED, detail)] if needs else []
         if self.releases.is_version_0 and not self.releases.failure:
             detail = (
                 f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "
                 "assumes an older version. To upgrade, add .gotmpl to the file's name"
             )
-            notes.append(Doubt(Reason.REMARK, detail))
+            notes.append(Diagnostic(Reason.REMARK, detail))
         return tuple(notes)
 
 

@@ -7,7 +7,7 @@ and source code. So there, only the paths that its files name count:
       - path: apps/web/helmfile.yaml       reads apps/web, but not docs/
       - path: "{{ .Values.directory }}"    may read anything
 
-The search works on text, because the files are templates. If in doubt, it includes a path.
+The search works on text, because the files are templates. It includes uncertain paths.
 """
 
 import re

@@ -425,7 +425,9 @@ class _KustomizationCopier:
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
             if is_local_path and (path := self._resolve_local(entry)).is_file():
                 config = self._reader.read(path)
-            gap = RenderGap(error.message, error.doubt, plugin_digest=digest("plugin", config))
+            gap = RenderGap(
+                error.message, error.diagnostic_reason, plugin_digest=digest("plugin", config)
+            )
             self._build.gaps.append(gap)
             self._reader.record_possible_inputs(self._folder)
             return ""

@@ -7,7 +7,7 @@ the value that the failing template lacks, adds a placeholder, and tries again:
     {{ .Values.key | b64enc }}             CI has `--set key=$KEY`: an assumption
     {{ required "a host" .Values.host }}   nothing sets it: an error, if the change adds the line
 
-Each placeholder is reported as a gap. `gitops/doubts.py` compares the gaps of both sides.
+Each placeholder is reported as a gap. `gitops/diagnostics.py` compares the gaps of both sides.
 """
 
 import re

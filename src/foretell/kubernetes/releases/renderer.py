@@ -38,8 +38,8 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RenderGap,
 )
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.doubt import Doubt
 from foretell.reasons import Reason
 from foretell.system.sources import SourceTree
 from foretell.system.tree import safe_join
@@ -183,23 +183,23 @@ async def _list_encrypted_files(context: RenderContext, release: Release) -> lis
     return gaps
 
 
-def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Doubt]:
+def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Diagnostic]:
     info = inputs.chart.info
     for text in (*inputs.chart.warnings, *rendered.notes):
-        yield Doubt(Reason.REMARK, text)
+        yield Diagnostic(Reason.REMARK, text)
     if release.is_install and inputs.tells_install_from_upgrade():
-        yield Doubt(Reason.REMARK, FIRST_UPGRADE_NOTE)
+        yield Diagnostic(Reason.REMARK, FIRST_UPGRADE_NOTE)
     if info.uses_lookup:
         detail = f"the chart {info.name} calls `lookup`, which returns nothing in a plan"
-        yield Doubt(Reason.ASKS_CLUSTER, detail)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail)
     if info.uses_capabilities and not inputs.api_versions:
         detail = (
             f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
             "see them, set `apiVersions`"
         )
-        yield Doubt(Reason.ASKS_CLUSTER, detail, answer=APIS_ANSWER)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail, answer=APIS_ANSWER)
     if info.has_external_schema and not inputs.skips_schema_validation:
-        yield Doubt(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
+        yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
 
 
 def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:

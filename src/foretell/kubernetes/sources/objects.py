@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Placeholder, RenderGap
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import RemoteVersion
 from foretell.text.yaml import dump
 
@@ -52,7 +52,7 @@ class RenderResult:
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
-    notes: tuple[Doubt, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     charts: tuple[ChartVersion, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
     variants: tuple[YamlDocument, ...] = ()

@@ -11,7 +11,7 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
-from foretell.model.doubt import make_answer
+from foretell.model.diagnostic import make_answer
 from foretell.model.result import RemoteVersion
 from foretell.model.revision import is_pinned
 from foretell.reasons import Reason

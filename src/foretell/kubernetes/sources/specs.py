@@ -73,7 +73,7 @@ class MissingValue:
 class RenderGap:
     """Why the render of one source is incomplete, on one side.
 
-    `gitops/doubts.py` compares the gaps of both sides, and turns them into doubts.
+    `gitops/diagnostics.py` compares the gaps of both sides, and turns them into diagnostics.
 
     `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
     objects were rendered, but some of their field values are unknown. `check` is set for a fault
@@ -106,12 +106,12 @@ class RenderGap:
     hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
     """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
     answer: str = field(default="", compare=False)
-    """As in `Doubt`."""
+    """As in `Diagnostic`."""
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the gap of a source that may be valid."""
-        return cls(error.message, error.doubt, answer=error.answer)
+        return cls(error.message, error.diagnostic_reason, answer=error.answer)
 
     @property
     def is_failure(self) -> bool:

@@ -128,7 +128,7 @@ class EditRow:
 
     @cached_property
     def alerts(self) -> list[FindingLine]:
-        """The findings, denials, errors and doubts of its targets, for the dialog."""
+        """The findings, denials, errors and diagnostics of its targets, for the dialog."""
         first = self.edit.targets[:1]
         return list_alerts(first, Places(first))
 

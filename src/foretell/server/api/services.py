@@ -19,7 +19,7 @@ from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import Plan, PlanStatus
 from foretell.policy.validator import Validator
-from foretell.report.document import DiffMode, encode_report
+from foretell.report.document import DiffMode, encode_report, has_current_keys
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
 from foretell.system.clock import Clock
@@ -103,10 +103,11 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
     """Return the plan as JSON. That of a completed plan is stored, with all diffs and with none."""
     is_stored = mode is not DiffMode.RESOURCES and plan.status is PlanStatus.COMPLETED
     async with services.store.begin() as tx:
-        if is_stored and (
-            body := await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
-        ):
-            return add_etag(body)
+        if is_stored:
+            body = await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
+            if body and has_current_keys(body):
+                return add_etag(body)
+
         # Clients poll a computing plan, whose JSON has no targets.
         report = await tx.get_report(plan.id, omits_running_targets=True)
         if report is None:

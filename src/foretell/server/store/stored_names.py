@@ -14,9 +14,12 @@ from typing import Any, Final
 
 from msgspec import inspect
 
+from foretell.model.result import Evidence
 from foretell.reasons import Reason
 
-STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {}
+STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
+    Evidence: {"diagnostics": "doubts"},
+}
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 
 STORED_REASONS: Final[Mapping[Reason, str]] = {}

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
-from foretell.model.doubt import Doubt
 from foretell.model.result import (
     PLAN_KIND,
     Action,
@@ -212,10 +212,14 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
         resources=resources,
     )
     counts = ", ".join(f"{count} to {action}" for action, count in plan.counts)
-    doubts = []
+    diagnostics = []
     if result.has_changes is None:
-        doubts.append(Doubt(Reason.INCOMPLETE_PLAN, "its log doesn't prove that nothing changes"))
-    return PlanResult(result, tuple(filter(None, (LOG_NOTE, counts))), doubts=tuple(doubts))
+        diagnostics.append(
+            Diagnostic(Reason.INCOMPLETE_PLAN, "its log doesn't prove that nothing changes")
+        )
+    return PlanResult(
+        result, tuple(filter(None, (LOG_NOTE, counts))), diagnostics=tuple(diagnostics)
+    )
 
 
 def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
@@ -395,17 +399,17 @@ async def read_plan(
     message = "; ".join(filter(None, (*notes, variables_note)))
 
     # A run without news is listed only under "About this plan".
-    diagnostics = plan_result.doubts
+    diagnostics = plan_result.diagnostics
     run_link = invocation.secrets.mask(_describe_run(invocation, progress, run))
     if plan_result.result.has_changes is False and not (message or failure):
-        diagnostics += (Doubt(Reason.REMARK, run_link, is_standing=True),)
+        diagnostics += (Diagnostic(Reason.REMARK, run_link, is_standing=True),)
     else:
         message = "; ".join(filter(None, (message, run_link)))
 
     return Done(
         results=(plan_result.result,),
         notes=(invocation.secrets.mask(message),) if message else (),
-        doubts=diagnostics,
+        diagnostics=diagnostics,
         phases=_make_phases(invocation, progress),
         failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
         compared=ComparedRevisions(

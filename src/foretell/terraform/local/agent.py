@@ -12,8 +12,8 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES, Key
-from foretell.model.doubt import Doubt
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import (
     PLAN_KIND,
@@ -179,8 +179,8 @@ class TerraformAgent(Agent):
             if error.reason == EXCLUDED:
                 return StackOutcome(None, (error.message,)), None
             if isinstance(error.__cause__, UpstreamUnavailableError):
-                doubt = Doubt(Reason.OTHER_STACK, error.__cause__.message)
-                return StackOutcome(doubts=(doubt,)), None
+                diagnostic = Diagnostic(Reason.OTHER_STACK, error.__cause__.message)
+                return StackOutcome(diagnostics=(diagnostic,)), None
             raise
 
     async def _plan_alone(self, context: DispatchContext) -> StackOutcome:
@@ -243,10 +243,13 @@ class TerraformAgent(Agent):
     ) -> Done:
         """Return the masked result. `omitted_keys` are those of the config that this job lacks."""
         if outcome.run is None:
-            empty = KindResult(PLAN_KIND, "", "", None if outcome.doubts else False)
-            is_affected = bool(outcome.notes or outcome.doubts)
+            empty = KindResult(PLAN_KIND, "", "", None if outcome.diagnostics else False)
+            is_affected = bool(outcome.notes or outcome.diagnostics)
             return Done(
-                (empty,), notes=outcome.notes, doubts=outcome.doubts, is_affected=is_affected
+                (empty,),
+                notes=outcome.notes,
+                diagnostics=outcome.diagnostics,
+                is_affected=is_affected,
             )
         prepared = await prepare_side(context, context.side, self._tools, omitted_keys)
         with mask_errors(prepared.config_secrets):
@@ -259,11 +262,11 @@ class TerraformAgent(Agent):
         done = Done(
             (plan_result.result,),
             notes=(*warnings, *outcome.notes, *plan_result.notes),
-            doubts=(*outcome.doubts, *plan_result.doubts),
+            diagnostics=(*outcome.diagnostics, *plan_result.diagnostics),
             compared=compared,
             apply_command=prepared.format_apply_command(),
         )
-        if not outcome.doubts:
+        if not outcome.diagnostics:
             return done
         result = replace(plan_result.result, has_changes=plan_result.result.has_changes or None)
         return replace(done, results=(result,), is_input_complete=False)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
 from foretell.model.context import DispatchContext
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.graph.order import StackLink
@@ -96,8 +96,8 @@ class StackSchedule:
             note = f"{next(iter(heirs))} now has this state, so its plan shows what changes"
             self._outcomes[name] = StackOutcome(None, (note,))
             return PlannedOutputs()
-        if doubts := self._find_obstacles(name, heirs, effect):
-            self._outcomes[name] = StackOutcome(doubts=doubts)
+        if diagnostics := self._find_obstacles(name, heirs, effect):
+            self._outcomes[name] = StackOutcome(diagnostics=diagnostics)
             return _UNKNOWN_OUTPUTS
         try:
             run = await self._run(stack.context, effect)
@@ -111,15 +111,17 @@ class StackSchedule:
 
     def _find_obstacles(
         self, name: str, heirs: Iterable[str], effect: UpstreamEffect
-    ) -> tuple[Doubt, ...]:
+    ) -> tuple[Diagnostic, ...]:
         """Return why a plan of the stack would be misleading, so that it isn't made."""
         stack = self.stacks.stacks[name]
         if stack.unit and stack.unit.problem:
-            return (Doubt(Reason.UNSUPPORTED, stack.unit.problem),)
+            return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
         if stack.obstacles:
-            return tuple(Doubt(Reason.MISSING_SETTING, detail) for detail in stack.obstacles)
+            return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.obstacles)
         unsure = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
-        return tuple(Doubt(Reason.OTHER_STACK, detail) for detail in unsure or effect.obstacles)
+        return tuple(
+            Diagnostic(Reason.OTHER_STACK, detail) for detail in unsure or effect.obstacles
+        )
 
     async def _record(
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
@@ -130,14 +132,16 @@ class StackSchedule:
         if question:
             lacks_state = await self._tools.isolation.run(_has_no_state, run.document)
         if lacks_state:
-            self._outcomes[name] = StackOutcome(doubts=(Doubt(Reason.MISSING_SETTING, question),))
+            self._outcomes[name] = StackOutcome(
+                diagnostics=(Diagnostic(Reason.MISSING_SETTING, question),)
+            )
             return _UNKNOWN_OUTPUTS
         facts = await self._inspect(name, run)
         run, outputs = replace(run, secrets=run.secrets | facts.secrets), facts.outputs
-        details = self._list_doubts(name, effect, facts.addresses)
-        doubts = tuple(Doubt(Reason.OTHER_STACK, detail) for detail in details)
-        self._outcomes[name] = StackOutcome(run, effect.reasons, doubts)
-        if doubts:
+        details = self._list_diagnostics(name, effect, facts.addresses)
+        diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
+        self._outcomes[name] = StackOutcome(run, effect.reasons, diagnostics)
+        if diagnostics:
             return _UNKNOWN_OUTPUTS
         # An unaffected stack isn't applied, so its drift doesn't reach its readers.
         return outputs if is_affected else PlannedOutputs()
@@ -186,7 +190,7 @@ class StackSchedule:
             message = f"depends on {link.upstream}, which failed to plan"
             raise UpstreamUnavailableError(message) from error
 
-    def _list_doubts(
+    def _list_diagnostics(
         self, name: str, effect: UpstreamEffect, addresses: Sequence[str]
     ) -> Iterator[str]:
         """Compare the states that the plan has read with those that it was expected to read."""

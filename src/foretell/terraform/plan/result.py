@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
-from foretell.model.doubt import Doubt
 from foretell.model.finding import sort_findings
 from foretell.model.impact import assess_change, raise_impact
 from foretell.model.inventory import CompareSettings
@@ -71,7 +71,7 @@ class PlanResult:
     result: KindResult
     notes: tuple[str, ...] = ()
     errored: bool = False
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
 
     def with_severities(self, settings: CompareSettings) -> "PlanResult":
         """Return the result with the severities of the setting `checks`. None turns a check off."""
@@ -122,17 +122,17 @@ def make_plan_result(
         ),
         notes=(*_list_notes(redacted, verdict), *_describe_failed_checks(redacted.checks)),
         errored=verdict.category is PlanCategory.ERRORED,
-        doubts=tuple(_list_doubts(verdict)),
+        diagnostics=tuple(_list_diagnostics(verdict)),
     )
 
 
-def _list_doubts(verdict: PlanVerdict) -> Iterator[Doubt]:
+def _list_diagnostics(verdict: PlanVerdict) -> Iterator[Diagnostic]:
     if verdict.incomplete_because:
         causes = ", ".join(verdict.incomplete_because)
-        yield Doubt(Reason.INCOMPLETE_PLAN, f"the plan is incomplete: {causes}")
+        yield Diagnostic(Reason.INCOMPLETE_PLAN, f"the plan is incomplete: {causes}")
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
         detail = "the plan has unknown actions, or does not prove that nothing changes"
-        yield Doubt(Reason.INCOMPLETE_PLAN, detail)
+        yield Diagnostic(Reason.INCOMPLETE_PLAN, detail)
 
 
 def _list_notes(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[str]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
 from foretell.reasons import Reason
@@ -32,7 +32,7 @@ _REFUSED_ACTIONS: Final = (
     "`foretell apply` will refuse this plan. Remove the `action_trigger` blocks, or run `terraform "
     "apply` yourself, because no approval covers provider actions"
 )
-_UNREADABLE_BASE: Final = Doubt(
+_UNREADABLE_BASE: Final = Diagnostic(
     Reason.ONE_SIDE,
     "cannot tell whether the backend changes, because `init` fails for the base's backend",
 )
@@ -94,12 +94,12 @@ class StackRun:
 class StackOutcome:
     """A stack's plan, and what its upstreams mean for it.
 
-    Without a `run`, the stack is unaffected, or unknown if there are `doubts`.
+    Without a `run`, the stack is unaffected, or unknown if there are `diagnostics`.
     """
 
     run: StackRun | None = None
     notes: tuple[str, ...] = ()
-    doubts: tuple[Doubt, ...] = ()
+    diagnostics: tuple[Diagnostic, ...] = ()
 
 
 def add_stack_facts(
@@ -126,7 +126,7 @@ def add_stack_facts(
     if run.base.is_state_edited:
         result = _add_change(result, "state", "", "# the state file is edited\n")
     if run.base.is_unreadable:
-        plan_result = replace(plan_result, doubts=(_UNREADABLE_BASE, *plan_result.doubts))
+        plan_result = replace(plan_result, diagnostics=(_UNREADABLE_BASE, *plan_result.diagnostics))
         result = replace(result, has_changes=result.has_changes or None)
     return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
 

@@ -60,7 +60,7 @@ def test_new_value(tmp_path: Path, values: str, expected: str) -> None:
     assert not check(tmp_path, values, values)
 
 
-def test_a_render_without_change_settles_a_doubt(tmp_path: Path) -> None:
+def test_a_render_without_change_settles_a_diagnostic(tmp_path: Path) -> None:
     assert check(tmp_path, "", "disk: {class: ssd}", has_effect=False)
     assert not check(tmp_path, "", "podLabels: {team: a}", has_effect=False)
 

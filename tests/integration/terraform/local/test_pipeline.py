@@ -9,7 +9,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.model.context import Source
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done, Outcome
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
@@ -102,7 +102,9 @@ async def test_the_second_job_checks_that_a_skipped_stack_is_unchanged(jobs: Job
     context = make_context("terraform", current=None, proposed=side)
     transfer = PlanTransfer(jobs.folder / "plans", b"t" * 32)
     stack = read_stack(jobs.folder / "tree", ".")
-    transfer.save(context, stack, StackOutcome(doubts=(Doubt(Reason.OTHER_STACK, "reads x"),)))
+    transfer.save(
+        context, stack, StackOutcome(diagnostics=(Diagnostic(Reason.OTHER_STACK, "reads x"),))
+    )
     outcome = await jobs.load()
     assert isinstance(outcome, Done)
     assert (outcome.results[0].has_changes, outcome.message) == (

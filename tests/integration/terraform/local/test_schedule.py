@@ -53,9 +53,9 @@ class Change:
             except AgentError as error:
                 summary[stack] = f"error: {error.message}"
                 continue
-            if outcome.run or outcome.doubts:
-                state = "unknown" if outcome.doubts else "planned"
-                details = [doubt.detail for doubt in outcome.doubts]
+            if outcome.run or outcome.diagnostics:
+                state = "unknown" if outcome.diagnostics else "planned"
+                details = [diagnostic.detail for diagnostic in outcome.diagnostics]
                 summary[stack] = ": ".join((state, *outcome.notes, *details))
         return summary
 

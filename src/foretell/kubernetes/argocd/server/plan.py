@@ -148,7 +148,7 @@ class ApplicationPlanner:
             context.compare, frozenset(head.placeholders), "the Application", has_findings=False
         )
         diff = await compare_manifests(self._tools, base_render, head_render, diff_config)
-        return Done((diff.result,), doubts=diff.doubts)
+        return Done((diff.result,), diagnostics=diff.diagnostics)
 
     async def _make_proposed_query(
         self, target: ApplicationTarget, current: ManifestQuery | None
@@ -248,8 +248,8 @@ class ApplicationPlanner:
         application = discount_planned_revision(
             application_diff.result, target.context.side.version
         )
-        doubts = (*manifest_diff.doubts, *application_diff.doubts)
-        return Done((result, application), notes=tuple(notes), doubts=doubts)
+        diagnostics = (*manifest_diff.diagnostics, *application_diff.diagnostics)
+        return Done((result, application), notes=tuple(notes), diagnostics=diagnostics)
 
     async def _find_live_only_values(
         self, target: ApplicationTarget, manifest_diff: ManifestDiff

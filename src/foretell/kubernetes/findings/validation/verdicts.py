@@ -188,8 +188,8 @@ class _Judge:
                 if problem.is_in_pod and _replaces_pods(candidate) and not is_repaired:
                     findings.append(self._report(refusal, candidate, _ALREADY_REFUSED))
             elif not self._is_chance(refusal):
-                doubt = self._find_doubt(refusal, candidate)
-                findings.append(self._report(refusal, candidate, doubt))
+                caveat = self._find_caveat(refusal, candidate)
+                findings.append(self._report(refusal, candidate, caveat))
         return findings, gap
 
     def _judge_missing_api(
@@ -240,8 +240,8 @@ class _Judge:
         )
         return not any(list_allocations(item) & list_allocations(refusal.item) for item in others)
 
-    def _report(self, refusal: _Refusal, candidate: Candidate, doubt: str) -> RawFinding:
-        """Return the finding for a refusal. A `doubt` says why it is only a note."""
+    def _report(self, refusal: _Refusal, candidate: Candidate, caveat: str) -> RawFinding:
+        """Return the finding for a refusal. A `caveat` says why it is only a note."""
         item, problem = refusal.item, refusal.problem
         value = problem.value if not refusal.field.startswith("spec.clusterIP") else ""
         text = ": ".join(filter(None, (f"{problem.reason} {value}".strip(), problem.detail)))
@@ -250,10 +250,10 @@ class _Judge:
         field = f"`{refusal.field}`: " if refusal.field else ""
         method = ", server-side apply" if problem.is_strict else ""
         message = f"{subject}: {field}{text}"
-        if doubt:
-            message += f". {doubt}"
+        if caveat:
+            message += f". {caveat}"
         check = Check.REFUSED_PODS if problem.is_in_pod else Check.REFUSED
-        severity = Severity.NOTE if doubt else Severity.FAILS
+        severity = Severity.NOTE if caveat else Severity.FAILS
         finding = item.report(severity, check, refusal.path, message)
         return replace(finding, judge=f"kube-apiserver {self.result.version}{method}")
 
@@ -273,7 +273,7 @@ class _Judge:
                 text = re.sub(rf"(?<!\w){re.escape(secret)}(?!\w)", MASK, text)
         return self.cluster.secrets.mask_text(text)
 
-    def _find_doubt(self, refusal: _Refusal, candidate: Candidate) -> str:
+    def _find_caveat(self, refusal: _Refusal, candidate: Candidate) -> str:
         """Return why the real cluster may accept the object, or ""."""
         item, problem = refusal.item, refusal.problem
         peer = next((old.item for old in self._current_refusals if old.is_like(refusal)), None)
@@ -283,7 +283,7 @@ class _Judge:
         )
         is_guessed = item.identity.group_kind in read_crd_scopes(self.cluster.input.catalog_crds)
         mutator = find_mutating_policy(self.cluster.after, item, problem)
-        doubts = {
+        caveats = {
             f"{mutator} may add what is missing": mutator is not None,
             "The catalog's schema may describe another version": is_guessed,
             "Its deployer may accept that": problem.is_strict and not _is_strict(refusal),
@@ -297,7 +297,7 @@ class _Judge:
             "The labels of its namespace are unknown": POLICY[1] in problem.reason
             and self._lacks_namespace_labels(item),
         }
-        return next((text for text, applies in doubts.items() if applies), "")
+        return next((text for text, applies in caveats.items() if applies), "")
 
     def _lacks_namespace_labels(self, item: ClusterObject) -> bool:
         """Return whether a policy may exempt the object by labels that the manifests don't have."""

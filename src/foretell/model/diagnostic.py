@@ -1,7 +1,7 @@
-"""Doubts: what a plan can't see, what it has assumed, and what that means for its result.
+"""Diagnostics: what a plan can't see, what it has assumed, and what that means for its result.
 
-Agents collect doubts, and `is_unknown` alone decides which of them make a result Unknown. Code
-reads a doubt's reason. Its detail is only shown.
+Agents collect diagnostics, and `is_unknown` alone decides which of them make a result Unknown. Code
+reads a diagnostic's reason. Its detail is only shown.
 """
 
 import json
@@ -46,12 +46,12 @@ _MAX_SENTENCE_LENGTH = 2000
 
 
 @dataclass(frozen=True, slots=True)
-class Doubt:
+class Diagnostic:
     """One thing that a plan isn't sure of. Its texts are masked before it leaves the agent.
 
     `subject` is the title of the object, or of the Flux or Argo CD object or the release whose
-    source it's about. It's "" for the target's own source. A doubt `is_standing` if the base has it
-    too, and the change doesn't touch what it's about.
+    source it's about. It's "" for the target's own source. A diagnostic `is_standing` if the base
+    has it too, and the change doesn't touch what it's about.
     """
 
     reason: Reason
@@ -91,7 +91,7 @@ class AssumptionKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """What is assumed about a target before it's planned. The texts become those of a doubt."""
+    """An assumption about a target, made before it's planned. It becomes a diagnostic."""
 
     kind: AssumptionKind
     detail: str
@@ -101,51 +101,59 @@ class Assumption:
 
 
 def make_answer(**settings: object) -> str:
-    """Return settings as JSON: keys of `discovery`, or of the config of the doubt's target.
+    """Return settings as JSON: keys of `discovery`, or of the config of the diagnostic's target.
 
     `planning/answers.py` puts each in its place in the inventory.
     """
     return json.dumps(settings)
 
 
-def is_unknown(doubts: Iterable[Doubt]) -> bool:
+def is_unknown(diagnostics: Iterable[Diagnostic]) -> bool:
     """Return whether the change may have an effect that the plan doesn't show."""
-    return any(doubt.hides_objects and not doubt.is_standing for doubt in doubts)
+    return any(
+        diagnostic.hides_objects and not diagnostic.is_standing for diagnostic in diagnostics
+    )
 
 
-def doubt_no_changes(doubts: Iterable[Doubt]) -> list[Doubt]:
+def diagnose_no_changes(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     """Return what keeps equal objects from proving "No changes", such as a placeholder."""
-    for doubt in doubts:
-        if doubt.reason is Reason.ASSUMED_SOURCE:
+    for diagnostic in diagnostics:
+        if diagnostic.reason is Reason.ASSUMED_SOURCE:
             continue  # if the source is another repository, this change doesn't reach it at all
-        if doubt.is_assumption or doubt.reason is Reason.NOT_EVALUATED:
-            detail = f"no object changes, but {doubt.detail}"
-            return [Doubt(Reason.UNSEEN_CHANGE, detail, doubt.subject)]
+        if diagnostic.is_assumption or diagnostic.reason is Reason.NOT_EVALUATED:
+            detail = f"no object changes, but {diagnostic.detail}"
+            return [Diagnostic(Reason.UNSEEN_CHANGE, detail, diagnostic.subject)]
     return []
 
 
-def describe_doubts(doubts: Iterable[Doubt]) -> Iterator[str]:
-    """Yield a sentence for each doubt. Those that differ only in their subject share one."""
-    subjects = defaultdict[Doubt, set[str]](set)
-    for doubt in doubts:
-        subjects[Doubt(doubt.reason, doubt.detail, "", doubt.is_standing)].add(doubt.subject)
-    for doubt, titles in list(subjects.items())[:_MAX_SENTENCES]:
+def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
+    """Yield a sentence for each diagnostic. Those that differ only in their subject share one."""
+    subjects = defaultdict[Diagnostic, set[str]](set)
+    for diagnostic in diagnostics:
+        subjects[Diagnostic(diagnostic.reason, diagnostic.detail, "", diagnostic.is_standing)].add(
+            diagnostic.subject
+        )
+    for diagnostic, titles in list(subjects.items())[:_MAX_SENTENCES]:
         names = join_names(sorted(titles - {""}), limit=1)
-        yield _describe(doubt, names)[:_MAX_SENTENCE_LENGTH]
+        yield _describe(diagnostic, names)[:_MAX_SENTENCE_LENGTH]
     if len(subjects) > _MAX_SENTENCES:
         yield f"and {len(subjects) - _MAX_SENTENCES} more"
 
 
-def _describe(doubt: Doubt, names: str) -> str:
-    if doubt.reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
-        return doubt.detail
-    if not doubt.hides_objects:
-        return f"{names}: {doubt.detail}" if names and doubt.is_assumption else doubt.detail
-    if doubt.reason is Reason.NEW_ERROR:
-        return f"cannot render {names}: {doubt.detail}" if names else doubt.detail
-    if doubt.reason is Reason.NOT_COMPARABLE:
-        return f"it is unknown whether {names} changes: {doubt.detail}"
-    if doubt.is_standing:
+def _describe(diagnostic: Diagnostic, names: str) -> str:
+    if diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
+        return diagnostic.detail
+    if not diagnostic.hides_objects:
+        return (
+            f"{names}: {diagnostic.detail}"
+            if names and diagnostic.is_assumption
+            else diagnostic.detail
+        )
+    if diagnostic.reason is Reason.NEW_ERROR:
+        return f"cannot render {names}: {diagnostic.detail}" if names else diagnostic.detail
+    if diagnostic.reason is Reason.NOT_COMPARABLE:
+        return f"it is unknown whether {names} changes: {diagnostic.detail}"
+    if diagnostic.is_standing:
         subject = f"some objects of {names}" if names else "some objects"
-        return f"{subject} can't be shown, but this change doesn't touch them: {doubt.detail}"
-    return f"changes are unknown{names and ' for '}{names}: {doubt.detail}"
+        return f"{subject} can't be shown, but this change doesn't touch them: {diagnostic.detail}"
+    return f"changes are unknown{names and ' for '}{names}: {diagnostic.detail}"

@@ -1,8 +1,8 @@
 """Decide what each pair of renders leaves open.
 
 A render only knows its own gaps. Whether a gap is an error of the change, hides a part of it, or
-was there before and doesn't matter, depends on the other side. Each function in `DOUBTS` looks at
-one kind of doubt, and none depends on another.
+was there before and doesn't matter, depends on the other side. Each function in `DIAGNOSTICS` looks
+at one kind of diagnostic, and none depends on another.
 """
 
 import posixpath
@@ -34,7 +34,7 @@ from foretell.kubernetes.sources.specs import (
     ValueOrigin,
     find_placeholders,
 )
-from foretell.model.doubt import Doubt, make_answer
+from foretell.model.diagnostic import Diagnostic, make_answer
 from foretell.model.result import compare_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
@@ -46,7 +46,7 @@ _CHART_CODE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.
 
 @dataclass(frozen=True)
 class TargetChange:
-    """All pairs of a target, and what the doubts of one pair need to know about them.
+    """All pairs of a target, and what the diagnostics of one pair need to know about them.
 
     Unless it `compares_revisions`, the current side is only a record of what was deployed.
     `knows_clusters` says whether the clusters of Argo CD are known. With `assumes_sources`, the
@@ -90,21 +90,25 @@ class TargetChange:
         return [self._pairs_by_owners[chain] for chain in chains if chain in self._pairs_by_owners]
 
 
-def find_doubts(pair: SourcePair, change: TargetChange) -> list[Doubt]:
-    """Return all doubts about one source and its objects."""
-    doubts = list[Doubt]()
-    for find in DOUBTS:
-        doubts += find(pair, change)
+def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]:
+    """Return all diagnostics about one source and its objects."""
+    diagnostics = list[Diagnostic]()
+    for find in DIAGNOSTICS:
+        diagnostics += find(pair, change)
 
     # Several gaps can lead to the same diagnostic. Drop a pre-existing one if an equal one is new.
-    superseded = {replace(doubt, is_standing=True) for doubt in doubts if not doubt.is_standing}
-    return [doubt for doubt in doubts if doubt not in superseded]
+    superseded = {
+        replace(diagnostic, is_standing=True)
+        for diagnostic in diagnostics
+        if not diagnostic.is_standing
+    }
+    return [diagnostic for diagnostic in diagnostics if diagnostic not in superseded]
 
 
 # Gaps
 
 
-def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """A gap that only the change has is its error, or hides its effect."""
     title = pair.source.title
     for gap in list_new_gaps(pair, change.pairs):
@@ -112,11 +116,11 @@ def _doubt_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
         is_error = gap.is_error and not _may_come_from_ci(gap, pair)
         if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
             is_certain = is_certain_error(gap, pair, assumes_sources=change.assumes_sources)
-            yield Doubt(Reason.NEW_ERROR, gap.message, title, is_certain=is_certain)
+            yield Diagnostic(Reason.NEW_ERROR, gap.message, title, is_certain=is_certain)
         elif gap.has_placeholder and (gap.missing_input or pair.before is None):
             yield _assume_placeholder(gap, pair)
         else:
-            yield Doubt(_get_reason(gap), gap.message, title, answer=gap.answer)
+            yield Diagnostic(_get_reason(gap), gap.message, title, answer=gap.answer)
 
 
 def _may_come_from_ci(gap: RenderGap, pair: SourcePair) -> bool:
@@ -129,7 +133,7 @@ def _may_come_from_ci(gap: RenderGap, pair: SourcePair) -> bool:
     return gap.has_placeholder and pair.before is None and not pair.source.owner
 
 
-def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """A gap that both sides have isn't the fault of the change, but may still hide its effect."""
     if pair.after is None:
         return
@@ -143,50 +147,50 @@ def _doubt_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
             # The cluster may run a version of Flux that accepts it. One example is enough.
             if gap.check not in refusals:
                 detail = f"Flux would refuse {title} with or without this change: {gap.message}"
-                yield Doubt(Reason.REMARK, detail, title, is_standing=True)
+                yield Diagnostic(Reason.REMARK, detail, title, is_standing=True)
             refusals.add(gap.check)
         elif gap.is_error and not is_refused_by_flux and not change.compares_revisions:
             # Both sides have this error, but a recorded version was deployed, so it worked.
-            yield Doubt(Reason.NEW_ERROR, gap.message, title)
+            yield Diagnostic(Reason.NEW_ERROR, gap.message, title)
         elif gap.has_placeholder and gap.file not in pair.changed_files:
             yield replace(_assume_placeholder(gap, pair), is_standing=True)
         else:
             prefix = "it fails with or without this change: " if gap.is_error else ""
             is_standing = _is_untouched(gap, pair, change) and not change.has_mandatory_rules
-            yield Doubt(_get_reason(gap), prefix + gap.message, title, is_standing, gap.answer)
+            yield Diagnostic(_get_reason(gap), prefix + gap.message, title, is_standing, gap.answer)
 
 
-def _doubt_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """With a gap that only the base has, there is nothing to compare with."""
     title = pair.source.title
     gaps = list_own_gaps(pair.before, pair.after)
     if is_repaired(pair):
         error = next(gap.message for gap in gaps if gap.is_failure)
-        yield Doubt(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
+        yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
         return
     for gap in gaps:
         if gap.missing_input:
             yield _assume_placeholder(gap, pair)
         elif gap.lacks_objects or not gap.check:
             prefix = CURRENT_SIDE if gap.is_error else ""
-            yield Doubt(_get_reason(gap), prefix + gap.message, title)
+            yield Diagnostic(_get_reason(gap), prefix + gap.message, title)
 
 
 def _get_reason(gap: RenderGap) -> Reason:
     return Reason.OLD_ERROR if gap.is_error else gap.reason
 
 
-def _assume_placeholder(gap: RenderGap, pair: SourcePair) -> Doubt:
+def _assume_placeholder(gap: RenderGap, pair: SourcePair) -> Diagnostic:
     """Return the assumption for a gap. All missing Helm values of a source share one."""
     title = pair.source.title
     names = sorted({str(other.missing_value) for other in pair.gaps if other.missing_value})
     if gap.missing_value and len(names) > 1:
         detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
-        return Doubt(Reason.PLACEHOLDER, detail, title)
+        return Diagnostic(Reason.PLACEHOLDER, detail, title)
 
     cause = f"{gap.missing_input} isn't in git" if gap.missing_input else gap.message
     effect = "renders the chart without them" if gap.omits_values else "uses a placeholder"
-    return Doubt(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)
+    return Diagnostic(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)
 
 
 def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:
@@ -226,7 +230,7 @@ def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
 
 
-def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """A render's notes are standing if the base has them too."""
     if pair.after is None:
         return
@@ -242,17 +246,17 @@ def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
 # Flux
 
 
-def _doubt_namespaces(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_namespaces(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """Flux refuses an object of a custom kind without a namespace, unless it needs none."""
     for _, item in list_toggled_namespaces(pair):
         detail = (
             f"{item.kind}/{item.name} has a namespace on only one side. Unless its kind is "
             "cluster-scoped, Flux refuses it without one: namespace not specified"
         )
-        yield Doubt(Reason.CLUSTER_DATA, detail, pair.source.title)
+        yield Diagnostic(Reason.CLUSTER_DATA, detail, pair.source.title)
 
 
-def _doubt_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """CI may build an artifact from the changed files, but the registry has only the old one."""
     spec = pair.source.spec
     if not (pair.after and pair.changed_files and isinstance(spec, DeploySpec)):
@@ -263,10 +267,10 @@ def _doubt_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[Dou
                 f"it reads {part.location.path} from an OCI artifact. If that is built from this "
                 "repository, it gets this change"
             )
-            yield Doubt(Reason.OWN_ARTIFACT, detail, pair.source.title)
+            yield Diagnostic(Reason.OWN_ARTIFACT, detail, pair.source.title)
 
 
-def _doubt_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """A source only seems to be this repository. That says nothing about a change of the source."""
     if not (change.assumed_aliases or change.pairs.assumed_repositories):
         return
@@ -279,7 +283,7 @@ def _doubt_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Doubt
         else:
             detail = f"its source changes. Say in the inventory whether `{name}` is this repository"
             answer = make_answer(repoAliases=[name])
-            yield Doubt(Reason.MISSING_SETTING, detail, title, answer=answer)
+            yield Diagnostic(Reason.MISSING_SETTING, detail, title, answer=answer)
 
     # The deployer itself may have been read from an assumed source.
     for ancestor in change.find_ancestors(pair):
@@ -297,24 +301,26 @@ def _find_assumed_names(sources: Iterable[tuple[str, str]], change: TargetChange
     return sorted(names)
 
 
-def _assume_own_source(name: str, title: str) -> Doubt:
+def _assume_own_source(name: str, title: str) -> Diagnostic:
     detail = f"the plan assumes that `{name}` is this repository, because its paths are here"
     answer = make_answer(repoAliases=[name])
-    return Doubt(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
+    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
 
 
-def _doubt_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """Otherwise, a pull request could add this Kustomization to hide files from the rules."""
     before, after = pair.before, pair.after
     if before and after and not pair.source.owner and after.replaced_by and not before.replaced_by:
         detail = "it now deploys the planned path, so files that Flux skips aren't compared"
-        yield Doubt(Reason.TIMING, detail, after.replaced_by)
+        yield Diagnostic(Reason.TIMING, detail, after.replaced_by)
 
 
 # Placeholders look the same on both sides, although their values may not be.
 
 
-def _doubt_hidden_values_of_objects(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_hidden_values_of_objects(
+    pair: SourcePair, change: TargetChange
+) -> Iterator[Diagnostic]:
     if not (pair.after and change.pairs.has_current):
         return
     for item in pair.after.objects:
@@ -324,12 +330,14 @@ def _doubt_hidden_values_of_objects(pair: SourcePair, change: TargetChange) -> I
         still_present = {other for other in old_placeholders if other.text in item.text}
         differing = still_present.symmetric_difference(item.placeholders)
         with_new_value = {other for other in differing if other.text in old_manifest}
-        yield from _doubt_placeholders(
+        yield from _diagnose_placeholders(
             item.title, with_new_value, differing - with_new_value, change
         )
 
 
-def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_hidden_values_of_charts(
+    pair: SourcePair, change: TargetChange
+) -> Iterator[Diagnostic]:
     before, after, title = pair.before, pair.after, pair.source.title
     if not after or not change.pairs.has_current:
         return
@@ -340,7 +348,7 @@ def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> It
     previous_texts = {placeholder.text for placeholder in previous}
     differing = set(placeholders) - set(previous)
     with_new_value = {other for other in differing if other.text in previous_texts}
-    yield from _doubt_placeholders(title, with_new_value, differing - with_new_value, change)
+    yield from _diagnose_placeholders(title, with_new_value, differing - with_new_value, change)
     if not (before and previous) or title in change.edited_owners:
         return
     changes_templates = before.charts[0].templates_digest != after.charts[0].templates_digest
@@ -350,7 +358,7 @@ def _doubt_hidden_values_of_charts(pair: SourcePair, change: TargetChange) -> It
             f"no object changes with a placeholder for {placeholders[0].source}, but one may with "
             "the real value"
         )
-        yield Doubt(Reason.HIDDEN_VALUE, detail, title)
+        yield Diagnostic(Reason.HIDDEN_VALUE, detail, title)
 
 
 def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
@@ -358,13 +366,13 @@ def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
     return spec.placeholders if render.charts and isinstance(spec, DeploySpec) else ()
 
 
-def _doubt_placeholders(
+def _diagnose_placeholders(
     title: str,
     with_new_value: Collection[Placeholder],
     added: Collection[Placeholder],
     change: TargetChange,
-) -> Iterator[Doubt]:
-    """Yield a doubt for each object that supplies a hidden value which may change, or be missing.
+) -> Iterator[Diagnostic]:
+    """Report each object that supplies a hidden value which may change, or be missing.
 
     Both sides use the placeholders `with_new_value`, and only the change uses the `added` ones.
     """
@@ -378,13 +386,13 @@ def _doubt_placeholders(
     for source in sorted(filter(None, changed_sources | undefined_sources)):
         is_changed = source in changed_sources
         state = "may change with this commit" if is_changed else "only the cluster has"
-        yield Doubt(Reason.HIDDEN_VALUE, f"it uses a value from {source} that {state}", title)
+        yield Diagnostic(Reason.HIDDEN_VALUE, f"it uses a value from {source} that {state}", title)
 
 
 # A mandatory rule must see what a change deploys.
 
 
-def _doubt_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     after = pair.after
     if not (after and change.has_mandatory_rules and change.compares_revisions):
         return
@@ -396,10 +404,10 @@ def _doubt_new_queries(pair: SourcePair, change: TargetChange) -> Iterator[Doubt
         old_charts = tuple(replace(chart, value_queries=()) for chart in after.charts)
     if has_new_queries(old_charts, after.charts):
         detail = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
-        yield Doubt(Reason.NEW_USE, detail, pair.source.title)
+        yield Diagnostic(Reason.NEW_USE, detail, pair.source.title)
 
 
-def _doubt_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterator[Doubt]:
+def _diagnose_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     if not (pair.after and change.has_mandatory_rules and change.pairs.has_current):
         return
     for item in pair.after.objects:
@@ -411,20 +419,20 @@ def _doubt_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterator[
         placeholders = find_placeholders(item.placeholders, added)
         for source in sorted({placeholder.source for placeholder in placeholders}):
             detail = f"it has a new use of a value from {source}, which rules can't see"
-            yield Doubt(Reason.NEW_USE, detail, item.title)
+            yield Diagnostic(Reason.NEW_USE, detail, item.title)
 
 
-DOUBTS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Doubt]]] = (
-    _doubt_new_gaps,
-    _doubt_old_gaps,
-    _doubt_lost_gaps,
-    _doubt_namespaces,
-    _doubt_own_artifacts,
-    _doubt_own_sources,
-    _doubt_new_sync,
-    _doubt_hidden_values_of_objects,
-    _doubt_hidden_values_of_charts,
-    _doubt_new_queries,
-    _doubt_new_placeholders,
+DIAGNOSTICS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Diagnostic]]] = (
+    _diagnose_new_gaps,
+    _diagnose_old_gaps,
+    _diagnose_lost_gaps,
+    _diagnose_namespaces,
+    _diagnose_own_artifacts,
+    _diagnose_own_sources,
+    _diagnose_new_sync,
+    _diagnose_hidden_values_of_objects,
+    _diagnose_hidden_values_of_charts,
+    _diagnose_new_queries,
+    _diagnose_new_placeholders,
     _list_notes,
 )

@@ -1,4 +1,4 @@
-"""A doubt stays where it is, and only one about the change makes it Unknown."""
+"""A diagnostic stays where it is, and only one about the change makes it Unknown."""
 
 import json
 from dataclasses import replace
@@ -51,8 +51,8 @@ def with_files(apps: Apps, files: Files) -> Apps:
     return {**apps, "web": replace(apps["web"], files=files)}
 
 
-def list_doubts(run: Run) -> set[tuple[str, bool]]:
-    """Return the reason of each doubt, and whether it's standing."""
+def list_diagnostics(run: Run) -> set[tuple[str, bool]]:
+    """Return the reason of each diagnostic, and whether it's standing."""
     return {(diagnostic.reason, diagnostic.is_standing) for diagnostic in run.diagnostics}
 
 
@@ -72,7 +72,7 @@ async def test_an_odd_object_does_not_hide_the_others(shop: Shop, route: str) ->
     before, after = (ROUTES[route](with_files(apps, odd)) for apps in (APPS, BUMPED))
     run = await shop.plan_pull_request(shop.propose(before, after))
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
-    assert list_doubts(run) == {("odd-yaml", True)}
+    assert list_diagnostics(run) == {("odd-yaml", True)}
     assert "unknown" not in get_headline(run).lower()
     opening, about = run.comment.split(ABOUT)
     detail = run.get_diagnostic(Reason.ODD_YAML).detail
@@ -86,7 +86,7 @@ async def test_an_odd_object_that_changes_is_unknown(shop: Shop) -> None:
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
-    assert list_doubts(run) == {("odd-yaml", False)}
+    assert list_diagnostics(run) == {("odd-yaml", False)}
 
 
 async def test_the_secret_of_an_odd_object_stays_masked(shop: Shop) -> None:
@@ -102,7 +102,7 @@ async def test_the_secret_of_an_odd_object_stays_masked(shop: Shop) -> None:
     assert_absent(CANARY, run.text)
 
 
-async def test_a_standing_doubt_blocks_under_a_mandatory_rule(shop: Shop) -> None:
+async def test_a_standing_diagnostic_blocks_under_a_mandatory_rule(shop: Shop) -> None:
     rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
     policies = {"policies": [{"name": "all", "rules": [{"planValidationOpa": rule}]}]}
     inventory = {"inventory.yaml": json.dumps(policies | {"discovery": {}})}
@@ -121,7 +121,7 @@ async def test_an_odd_values_file_does_not_hide_other_releases(shop: Shop, text:
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
 
 
-async def test_a_broken_helmfile_does_not_doubt_an_update_of_flux(shop: Shop) -> None:
+async def test_a_broken_helmfile_does_not_diagnostic_an_update_of_flux(shop: Shop) -> None:
     bootstrap = {
         "bootstrap/helmfile.yaml": (
             "bases: [https://bases.example.com/defaults.yaml]\n"
@@ -139,7 +139,11 @@ async def test_harmless_arguments_of_helm_are_followed(shop: Shop) -> None:
     before["helmfile.yaml"] += "helmDefaults: {args: [--include-crds, --no-hooks]}\n"
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_changes(run), list_doubts(run)) == ("routine", ["Deployment/web"], set())
+    assert (run.risk, list_changes(run), list_diagnostics(run)) == (
+        "routine",
+        ["Deployment/web"],
+        set(),
+    )
 
 
 async def test_a_field_of_an_old_version_of_flux_is_followed(shop: Shop) -> None:
@@ -159,7 +163,7 @@ async def test_a_file_that_git_lacks_gets_a_placeholder(shop: Shop) -> None:
     shop.propose(OVERLAY | {".gitignore": ".env"}, {"prod/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert (run.code, run.risk, list_changes(run)) == (0, "review", ["Deployment/web"])
-    assert list_doubts(run) == {("placeholder", True)}
+    assert list_diagnostics(run) == {("placeholder", True)}
 
 
 async def test_a_file_that_the_change_loses_is_an_error(shop: Shop) -> None:
@@ -186,7 +190,7 @@ async def test_a_required_value_gets_a_placeholder(shop: Shop, route: str) -> No
     shop.propose(*(ROUTES[route](with_files(apps, files)) for apps in (APPS, BUMPED)))
     run = await shop.plan_on_laptop()
     assert (run.code, run.risk, list_changes(run)) == (0, "review", ["Deployment/web"])
-    assert list_doubts(run) == {("placeholder", True)}
+    assert list_diagnostics(run) == {("placeholder", True)}
 
 
 async def test_a_tenant_names_this_repository(shop: Shop) -> None:
@@ -196,14 +200,14 @@ async def test_a_tenant_names_this_repository(shop: Shop) -> None:
     files = {"deploy/prod/web.yaml": owner, "apps/web/web.yaml": DEPLOYMENT % "1.0"}
     shop.propose(files, {"apps/web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_changes(run), list_doubts(run)) == (
+    assert (run.risk, list_changes(run), list_diagnostics(run)) == (
         "review",
         ["Deployment/web"],
         {("assumed-source", True)},
     )
     Path("inventory.yaml").write_text("discovery: {repoAliases: [GitRepository/shop]}")
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_doubts(run)) == ("routine", set())
+    assert (run.risk, list_diagnostics(run)) == ("routine", set())
 
 
 @pytest.mark.parametrize(
@@ -254,13 +258,13 @@ async def test_a_repair_renders_again(shop: Shop) -> None:
     assert "unknown" not in run.comment.lower()
 
 
-async def test_a_random_name_of_a_test_is_no_doubt(shop: Shop) -> None:
+async def test_a_random_name_of_a_test_is_no_diagnostic(shop: Shop) -> None:
     pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: test-{{ randAlpha 5 | lower }}\n"
     test = {"templates/test.yaml": pod + "  annotations: {helm.sh/hook: test}\n"}
     after = {**APPS, "web": App({"tag": "1.0.0", "metrics": {"interval": "5s"}})}
     shop.propose(*(write_helm(with_files(apps, test)) for apps in (APPS, after)))
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_doubts(run)) == ("review", set())
+    assert (run.risk, list_diagnostics(run)) == ("review", set())
 
 
 async def test_a_release_is_named_after_its_chart(shop: Shop) -> None:
@@ -305,7 +309,7 @@ async def test_an_odd_application_may_deploy_the_changed_file(shop: Shop, folder
     shop.propose(files, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
-    assert ("odd-yaml", False) in list_doubts(run)
+    assert ("odd-yaml", False) in list_diagnostics(run)
 
 
 async def test_an_odd_file_does_not_hide_its_folder_from_flux(shop: Shop) -> None:
@@ -319,7 +323,7 @@ async def test_an_odd_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> 
     shop.propose(files | {"web/web.yaml": DEPLOYMENT % "1.0"}, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert list_changes(run) == ["Deployment/web"]
-    assert list_doubts(run) == {("odd-yaml", True)}
+    assert list_diagnostics(run) == {("odd-yaml", True)}
 
 
 async def test_an_odd_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
@@ -339,7 +343,7 @@ async def test_an_encrypted_file_behind_a_link_is_unknown_if_it_changes(shop: Sh
     (branches.folder / "charts/web/keys.yaml").symlink_to("../../common/keys.yaml")
     branches.git("branch", "-f", "main", branches.commit({}))
     branches.commit({"common/keys.yaml": keys % "def", **write_helm(BUMPED)})
-    assert ("encrypted", False) in list_doubts(await shop.plan_on_laptop())
+    assert ("encrypted", False) in list_diagnostics(await shop.plan_on_laptop())
 
 
 @pytest.mark.parametrize("folder", ["", "charts/db/"])
@@ -351,4 +355,4 @@ async def test_a_new_chart_gets_a_placeholder_for_a_required_value(shop: Shop, f
     }
     shop.propose(write_helm({"api": App()}), write_helm(with_files(APPS, files)))
     run = await shop.plan_on_laptop()
-    assert (run.code, run.risk, list_doubts(run)) == (0, "review", {("placeholder", False)})
+    assert (run.code, run.risk, list_diagnostics(run)) == (0, "review", {("placeholder", False)})

@@ -6,14 +6,14 @@ docs/reference/unknown.md says more about each reason.
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from foretell.model.doubt import Doubt
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
 from foretell.report.sentences import reword_titles
 
 
 class Explanation(NamedTuple):
-    """`cause` ends the first line of a report. `advice` follows the details of a doubt."""
+    """`cause` ends the first line of a report. `advice` follows the details of a diagnostic."""
 
     cause: str
     advice: str
@@ -64,21 +64,25 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
 }
 
 
-def list_open_doubts(rollup: TargetRollup) -> list[Doubt]:
-    """Return the doubts that make a target unknown, in whole or in part."""
-    return [doubt for doubt in rollup.doubts if doubt.hides_objects and not doubt.is_standing]
+def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:
+    """Return the diagnostics that make a target unknown, in whole or in part."""
+    return [
+        diagnostic
+        for diagnostic in rollup.diagnostics
+        if diagnostic.hides_objects and not diagnostic.is_standing
+    ]
 
 
 def name_cause(rollup: TargetRollup) -> str:
-    """Return why a target is unknown in a few words, or "" if it has no doubt."""
-    doubts = list_open_doubts(rollup)
-    return _EXPLANATIONS[doubts[0].reason].cause if doubts else ""
+    """Return why a target is unknown in a few words, or "" if it has no diagnostic."""
+    diagnostics = list_open_diagnostics(rollup)
+    return _EXPLANATIONS[diagnostics[0].reason].cause if diagnostics else ""
 
 
-def explain_doubt(doubt: Doubt) -> str:
-    """Return the details of a doubt, and what to do unless they say that already."""
-    detail = reword_titles(doubt.detail).rstrip(".")
-    explanation = _EXPLANATIONS.get(doubt.reason)
+def explain_diagnostic(diagnostic: Diagnostic) -> str:
+    """Return the details of a diagnostic, and what to do unless they say that already."""
+    detail = reword_titles(diagnostic.detail).rstrip(".")
+    explanation = _EXPLANATIONS.get(diagnostic.reason)
     has_advice = ". " in detail
     if has_advice or not (explanation and explanation.advice):
         return f"{detail}."
