@@ -22,7 +22,7 @@ from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
-    find_obstacles,
+    find_blocking_stacks,
     list_reachable,
     merge_graphs,
     order_by_rank,
@@ -95,12 +95,12 @@ class ApplyRun:
             for earlier in list_reachable([name], graph) & tasks.keys():
                 await tasks[earlier]
             async with slots:
-                obstacles = find_obstacles(name, graph, self._outcomes)
+                blocking_stacks = find_blocking_stacks(name, graph, self._outcomes)
                 canceled = sorted(self._canceled & list_reachable([name], graph))
                 if canceled and name not in self._canceled:
                     await self._revoke_approvals(name, owners[name], canceled)
                 elif not self.stopping.is_set():
-                    await self._process(name, owners[name], obstacles)
+                    await self._process(name, owners[name], blocking_stacks)
 
         tasks.update({name: asyncio.create_task(process_in_turn(name)) for name in order})
         # An error mustn't cancel the other stacks, which would cut off their applies.
@@ -138,8 +138,10 @@ class ApplyRun:
         detail = f"for a new approval, because the apply of {labels} was canceled"
         self._outcomes[name] = StackProgress(StackState.HELD, detail)
 
-    async def _decide(self, name: str, merge: Merge, obstacles: Sequence[str]) -> StackProgress:
-        """Skip, hold or apply a stack. `obstacles` are the unfinished stacks before it."""
+    async def _decide(
+        self, name: str, merge: Merge, blocking_stacks: Sequence[str]
+    ) -> StackProgress:
+        """Skip, hold or apply a stack. `blocking_stacks` are the unfinished stacks before it."""
         if person := merge.approvals.canceled_by or merge.approvals.skipped.get(name):
             return StackProgress(StackState.SKIPPED, f"by {person}")
 
@@ -155,15 +157,15 @@ class ApplyRun:
 
         # A destroy doesn't depend on the order, so all of them can be approved at once.
         is_unapproved_destroy = merge.is_removed(name) and not (permit.approved or permit.begun)
-        if not obstacles or is_unapproved_destroy:
+        if not blocking_stacks or is_unapproved_destroy:
             return await self._apply(name, merge, permit)
 
-        labels = [merge.format_name(other) for other in obstacles]
+        labels = [merge.format_name(other) for other in blocking_stacks]
         held = StackProgress(StackState.HELD, f"for {join_names(labels)}")
-        return await self._plan_ahead(name, merge, permit, obstacles) or held
+        return await self._plan_ahead(name, merge, permit, blocking_stacks) or held
 
-    async def _process(self, name: str, merge: Merge, obstacles: Sequence[str]) -> None:
-        outcome = await self._decide(name, merge, obstacles)
+    async def _process(self, name: str, merge: Merge, blocking_stacks: Sequence[str]) -> None:
+        outcome = await self._decide(name, merge, blocking_stacks)
         if outcome.is_finished and name not in self._started:
             await self._discard_approvals(name, merge)
         self._outcomes[name] = outcome
@@ -214,14 +216,14 @@ class ApplyRun:
         return replace(result, plan=self._outcomes[name].plan)
 
     async def _plan_ahead(
-        self, name: str, merge: Merge, permit: ApplyPermit, obstacles: Sequence[str]
+        self, name: str, merge: Merge, permit: ApplyPermit, blocking_stacks: Sequence[str]
     ) -> StackProgress | None:
         """Ask to approve a stack along with those that it waits for. Nothing is applied.
 
         Returns None if it needs no approval, or if its plan may change once those are applied.
         For the stacks after it, this also notes whether it keeps its outputs.
         """
-        states = {self._outcomes[other].state for other in obstacles}
+        states = {self._outcomes[other].state for other in blocking_stacks}
         if permit.begun or states != {StackState.NEEDS_APPROVAL}:
             return None
         upstreams = list_reachable([name], merge.graph) & self._outcomes.keys()

@@ -133,7 +133,9 @@ def sort_stacks(graph: Graph) -> list[str]:
         raise InvalidRequest(f"the stacks depend on each other: {cycle}") from None
 
 
-def find_obstacles(name: str, graph: Graph, outcomes: Mapping[str, StackProgress]) -> list[str]:
+def find_blocking_stacks(
+    name: str, graph: Graph, outcomes: Mapping[str, StackProgress]
+) -> list[str]:
     """Return the stacks that hold up a stack. Those that only wait for others aren't named."""
     earlier = list_reachable([name], graph) & outcomes.keys()
     passive = StackState.HELD, StackState.GUESSED

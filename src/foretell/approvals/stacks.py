@@ -78,7 +78,7 @@ _LOCK_HINT: Final = (
 class MergedTarget:
     """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
 
-    `rank` is the position of its environment, if it has one. With `obstacles`, it's refused.
+    `rank` is the position of its environment, if it has one. With `problems`, it's refused.
     `question_if_no_state` is that of `TargetStack`.
     """
 
@@ -86,7 +86,7 @@ class MergedTarget:
     sensitive_outputs: frozenset[str]
     identity: StackIdentity
     rank: int | None = None
-    obstacles: Sequence[str] = ()
+    problems: Sequence[str] = ()
     question_if_no_state: str = ""
 
     @property
@@ -156,7 +156,7 @@ class MergedRepository:
                 frozenset(sensitive),
                 identity=StackIdentity(environment, interface.address, interface.backend_settings),
                 rank=rank_environment(inventory, environment),
-                obstacles=stack.obstacles,
+                problems=stack.problems,
                 question_if_no_state=stack.question_if_no_state,
             )
             for node in upstreams:
@@ -241,8 +241,8 @@ class StackApplier:
     ) -> tuple[ApplyOutcome, MaskingRules]:
         runner, context, config = self.repository.stack_runner, target.context, prepared.config
         reject_forge_tokens(config)
-        if target.obstacles:
-            raise AgentRejected(target.obstacles[0])
+        if target.problems:
+            raise AgentRejected(target.problems[0])
         assert config.plan_key is not None, "the repository has a key"
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack)

@@ -191,8 +191,8 @@ def _list_owners(
 def _list_sources(
     graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
 ) -> Iterator[LoneSource]:
-    rendered = {path for use in uses if not use.obstacle for path in use.paths}
-    blocked = [use for use in uses if use.obstacle]
+    rendered = {path for use in uses if not use.diagnostic for path in use.paths}
+    blocked = [use for use in uses if use.diagnostic]
     named = {path for use in blocked for path in use.paths}
     for path in sorted(graph.find_outermost_readers(file, stop_at=rendered | named) - rendered):
         if matches_any(path, settings.exclude):
@@ -263,15 +263,15 @@ def _make_source(target: DiscoveredTarget, file: str, owners: Sequence[SourceUse
     guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
 
     can_be_listed = all(use.is_replaced_by_listing for use in owners)
-    obstacles = [use.obstacle for use in owners if use.obstacle and use.obstacle.answer]
+    diagnostics = [use.diagnostic for use in owners if use.diagnostic and use.diagnostic.answer]
     if can_be_listed:  # the path's own entry says more than a made-up list of clusters
-        obstacles = [item for item in obstacles if item.reason is not Reason.UNKNOWN_CLUSTERS]
+        diagnostics = [item for item in diagnostics if item.reason is not Reason.UNKNOWN_CLUSTERS]
 
     return LoneSource(
         guess=guess,
         application=_name_application(target, file),
         assumption=describe_assumption(target.path, owners),
-        answer=obstacles[0].answer if obstacles else "",
+        answer=diagnostics[0].answer if diagnostics else "",
         can_be_listed=can_be_listed,
     )
 
@@ -298,10 +298,10 @@ def _explain(owners: Sequence[SourceUse]) -> str:
     if all(use.revision and "*" not in simplify(use.revision) for use in owners):
         return f", and {describe_revisions(owners)}"
     titles = sorted({use.owner for use in owners})
-    obstacle = next(
-        use.obstacle.detail for use in owners if use.obstacle and use.owner == titles[0]
+    diagnostic = next(
+        use.diagnostic.detail for use in owners if use.diagnostic and use.owner == titles[0]
     )
-    return f", in place of {join_names(titles, limit=1)}: {obstacle}"
+    return f", in place of {join_names(titles, limit=1)}: {diagnostic}"
 
 
 def _describe(

@@ -334,7 +334,7 @@ class SourceUse:
     `paths` are the folders, charts and values files that it names, and `namespace` is where it
     deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
     this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
-    follow it, `obstacle` says why. `excluded_files` are the changed files that it leaves out
+    follow it, `diagnostic` says why. `excluded_files` are the changed files that it leaves out
     on purpose.
 
     Attributes:
@@ -347,7 +347,7 @@ class SourceUse:
     paths: tuple[str, ...] = ()
     revision: str = ""
     namespace: str = ""
-    obstacle: Diagnostic | None = None
+    diagnostic: Diagnostic | None = None
     missing_source: str = ""
     excluded_files: tuple[str, ...] = ()
     may_read_mirror: bool = False
@@ -366,7 +366,9 @@ class SourceUse:
     @property
     def is_replaced_by_listing(self) -> bool:
         """Whether an entry for its path in `discovery.apps` provides all that a plan lacks."""
-        lacks_only_destination = self.obstacle is None or self.obstacle.reason in ABOUT_DESTINATION
+        lacks_only_destination = (
+            self.diagnostic is None or self.diagnostic.reason in ABOUT_DESTINATION
+        )
         return lacks_only_destination and not self.passes_values
 
 
@@ -434,7 +436,7 @@ class Evidence:
     uses: tuple[SourceUse, ...] = ()
     """What the target's Flux and Argo CD objects do with the changed files."""
     lacks_only_owners: bool = False
-    """Whether the result is unknown only because of the `uses` that have an obstacle."""
+    """Whether the result is unknown only because of the `uses` that have a diagnostic."""
     remotes: tuple[RemoteChange, ...] = ()
     """The charts and repositories that get another version."""
     is_input_complete: bool | None = None

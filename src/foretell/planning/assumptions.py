@@ -150,11 +150,11 @@ class Assumer:
     def _find_files_with_unplanned_values(self) -> set[str]:
         """Return the files to which a deployer applies values that no target has rendered."""
         uses = _list_uses(self.reports)
-        rendered = {path for use in uses if not use.obstacle for path in use.paths}
+        rendered = {path for use in uses if not use.diagnostic for path in use.paths}
 
         files = set[str]()
         for use in uses:
-            if use.obstacle and (use.passes_values or self._lacks_values_file(use, rendered)):
+            if use.diagnostic and (use.passes_values or self._lacks_values_file(use, rendered)):
                 files.update(use.files)
         return files
 
@@ -194,7 +194,7 @@ class Assumer:
                 unrendered[file.path] = []
         uses = _list_uses(self.reports)
         for use in uses:
-            if use.obstacle:
+            if use.diagnostic:
                 for path in sorted(set(use.files) - self._settled):
                     unrendered[path] = []
         for use in uses:
@@ -212,7 +212,7 @@ class Assumer:
         has_unread_files = not all(uses.values())
         for report in self.reports:
             others = [use for use in _list_uses([report]) if use.has_other_source]
-            if not any(use.obstacle or has_unread_files for use in others):
+            if not any(use.diagnostic or has_unread_files for use in others):
                 continue
             assumption = Assumption(
                 AssumptionKind.THIS_REVISION, describe_sources(others), confirm_sources(others)
@@ -430,14 +430,14 @@ def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) ->
     if second.has_crashed:
         return True
     if first and _lacks_only_owners(first):
-        is_helped = any(use.obstacle and use.has_other_source for use in first.uses)
+        is_helped = any(use.diagnostic and use.has_other_source for use in first.uses)
         return is_helped and bool(second.resources or not first.resources)
     is_quiet = first is None or first.has_changes is False
     return is_quiet and not second.changed_files.isdisjoint(uses)
 
 
 def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
-    """Return False if nothing changes in a render, or if it only runs into its owner's obstacle."""
+    """Return False if nothing changes in a render, or if it only repeats its owner's diagnostic."""
     if rollup.resources:
         return True
     if rollup.has_changes is False:
@@ -445,7 +445,7 @@ def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
     reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
     for path in rollup.changed_files:
         for use in uses.get(path, ()):
-            if use.obstacle and use.obstacle.reason in reasons:
+            if use.diagnostic and use.diagnostic.reason in reasons:
                 return False
     return True
 

@@ -24,7 +24,7 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
     own_paths = set[str | None]()
     for rollup in targets:
         for use in rollup.uses:
-            if use.owner and use.paths and rollup.has_changes and not use.obstacle:
+            if use.owner and use.paths and rollup.has_changes and not use.diagnostic:
                 own_paths.add(use.main_path)
 
     notes: dict[str, str] = {}
@@ -32,7 +32,7 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
     for use in (use for rollup in targets for use in rollup.uses):
         if _has_unknown_repository(use) and use.main_path in own_paths:
             notes |= dict.fromkeys(use.files, _describe(use))
-        elif use.obstacle:
+        elif use.diagnostic:
             uncertain.update(use.files)
     return {path: note for path, note in notes.items() if path not in uncertain}
 
@@ -45,8 +45,10 @@ def _describe(use: SourceUse) -> str:
 
 
 def _has_unknown_repository(use: SourceUse) -> bool:
-    if use.obstacle is None or use.may_read_mirror:
+    if use.diagnostic is None or use.may_read_mirror:
         return False
     # Only the suggestion distinguishes an unlisted repository from an unlisted chart or file.
-    is_unlisted = use.obstacle.reason is Reason.NOT_ALLOWED and "repoAliases" in use.obstacle.answer
+    is_unlisted = (
+        use.diagnostic.reason is Reason.NOT_ALLOWED and "repoAliases" in use.diagnostic.answer
+    )
     return is_unlisted or bool(use.missing_source)

@@ -219,7 +219,7 @@ UNCHANGED_RESULT = KindResult(Kind("plan"), "same", "same", False, diff="")
 DONE = Done(
     (MANIFEST, UNKNOWN_RESULT, UNCHANGED_RESULT),
     notes=(UNUSUAL_TEXT,),
-    uses=(SourceUse(("a.yaml",), "Application/a/b", obstacle=Diagnostic(Reason.PLUGIN, "own")),),
+    uses=(SourceUse(("a.yaml",), "Application/a/b", diagnostic=Diagnostic(Reason.PLUGIN, "own")),),
     lacks_only_owners=True,
     remotes=(RemoteChange("1.0.0", "1.1.0", can_move=True),),
     is_fully_shown=True,

@@ -40,7 +40,7 @@ from foretell.approvals.schedule import (
     StackProgress,
     StackState,
     choose_apply_exit_code,
-    find_obstacles,
+    find_blocking_stacks,
 )
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import CommitReport
@@ -282,8 +282,8 @@ def test_an_unfinished_stack_holds_up_only_its_downstream() -> None:
     graph = {"app": ["cache"], "cache": ["db"], "db": ["network"], "dns": []}
     states = {"network": StackState.NEEDS_APPROVAL, "db": StackState.HELD}
     outcomes = {name: StackProgress(state) for name, state in states.items()}
-    assert find_obstacles("app", graph, outcomes) == ["network"]
-    assert find_obstacles("dns", graph, outcomes) == []
+    assert find_blocking_stacks("app", graph, outcomes) == ["network"]
+    assert find_blocking_stacks("dns", graph, outcomes) == []
     assert choose_apply_exit_code(outcomes.values()) == 2
     assert choose_apply_exit_code([*outcomes.values(), StackProgress(StackState.PENDING)]) == 1
 

@@ -48,9 +48,9 @@ def list_uses(
         if not pair.is_affected:
             continue
         owner = mask(pair.source.title)
-        obstacle = None
-        if gap := _find_obstacle(pair):
-            obstacle = Diagnostic(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
+        diagnostic = None
+        if gap := _find_blocking_gap(pair):
+            diagnostic = Diagnostic(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
 
         locations, namespace = _locate(pair.source)
         missing_source = _find_missing_source(pairs, pair.source)
@@ -63,7 +63,7 @@ def list_uses(
             paths=tuple(mask_path(item.path) for item in locations),
             revision=mask(_find_other_revision(locations, config)),
             namespace=mask(namespace),
-            obstacle=obstacle,
+            diagnostic=diagnostic,
             missing_source=mask(missing_source),
             may_read_mirror=any(may_be_mirror(location, config) for location in locations),
             passes_values=any(_passes_values(render.source) for render in pair.renders),
@@ -89,7 +89,7 @@ def lacks_only_owners(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
     blocked = set()
     for pair in row.pairs:
         differs = list_own_gaps(pair.before, pair.after) or list_own_gaps(pair.after, pair.before)
-        if _find_obstacle(pair) and not (pair.before and pair.after and differs):
+        if _find_blocking_gap(pair) and not (pair.before and pair.after and differs):
             blocked.add(pair.source.title)
     others = (diagnostic for diagnostic in diagnostics if diagnostic.subject not in blocked)
     return is_unknown(diagnostics) and not is_unknown(others)
@@ -103,7 +103,7 @@ def _passes_values(source: ObjectSource) -> bool:
     return any(field.get(key) for field in fields for key in _VALUE_KEYS)
 
 
-def _find_obstacle(pair: SourcePair) -> RenderGap | None:
+def _find_blocking_gap(pair: SourcePair) -> RenderGap | None:
     """Return why an owner can't be followed. One whose source is invalid has been followed."""
     owner = pair.source.owner
     gaps = [gap for gap in pair.gaps if gap.lacks_objects]

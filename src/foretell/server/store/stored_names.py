@@ -14,11 +14,12 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from foretell.model.result import Evidence
+from foretell.model.result import Evidence, SourceUse
 from foretell.reasons import Reason
 
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     Evidence: {"diagnostics": "doubts"},
+    SourceUse: {"diagnostic": "obstacle"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

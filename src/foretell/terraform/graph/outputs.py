@@ -43,12 +43,12 @@ class PlannedOutputs:
 class UpstreamEffect:
     """What its upstreams mean for a stack.
 
-    `reasons` say why it's affected, and `obstacles` why it can't be planned. `changed` has the
+    `reasons` say why it's affected, and `problems` why it can't be planned. `changed` has the
     upstreams whose outputs it has to be planned with, by name.
     """
 
     reasons: tuple[str, ...] = ()
-    obstacles: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
     changed: Mapping[str, PlannedOutputs] = field(default_factory=dict)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
 
@@ -152,17 +152,17 @@ def _list_reads(plan: ParsedPlan) -> Iterator[Mapping[str, Any]]:
 
 def assess_upstreams(upstreams: Sequence[tuple[StackLink, PlannedOutputs]]) -> UpstreamEffect:
     """Return the effect of the upstreams' planned outputs on the stack that has these links."""
-    reasons, obstacles, changed = [], list[str](), {}
+    reasons, problems, changed = [], list[str](), {}
     for link, outputs in upstreams:
-        obstacles += _list_obstacles(link, outputs)
+        problems += _list_problems(link, outputs)
         if names := _select(link, outputs.changed):
             reasons.append(f"{_describe(link, names)}, which will change")
             changed[link.upstream] = outputs
     secrets = frozenset(secret for _, outputs in upstreams for secret in outputs.secrets)
-    return UpstreamEffect(tuple(reasons), tuple(obstacles), changed, secrets)
+    return UpstreamEffect(tuple(reasons), tuple(problems), changed, secrets)
 
 
-def _list_obstacles(link: StackLink, outputs: PlannedOutputs) -> Iterator[str]:
+def _list_problems(link: StackLink, outputs: PlannedOutputs) -> Iterator[str]:
     if outputs.problem and link.outputs != frozenset():
         verb = "depends on" if link.is_certain else "may depend on"
         yield f"{verb} {link.upstream}, which {outputs.problem}"

@@ -85,18 +85,18 @@ class StackSchedule:
 
     async def _plan(self, name: str) -> PlannedOutputs:
         stack, effect = self.stacks.stacks[name], await self._assess(name)
-        is_affected = stack.is_changed or bool(effect.reasons or effect.obstacles)
+        is_affected = stack.is_changed or bool(effect.reasons or effect.problems)
         if not stack.is_target:
             return _UNPLANNED_OUTPUTS if is_affected else PlannedOutputs()
         if not (is_affected or self._plans_all):
             self._outcomes[name] = StackOutcome()
             return PlannedOutputs()
         heirs = self.stacks.find_heirs(name)
-        if any(heirs.values()) and not stack.obstacles:
+        if any(heirs.values()) and not stack.problems:
             note = f"{next(iter(heirs))} now has this state, so its plan shows what changes"
             self._outcomes[name] = StackOutcome(None, (note,))
             return PlannedOutputs()
-        if diagnostics := self._find_obstacles(name, heirs, effect):
+        if diagnostics := self._diagnose(name, heirs, effect):
             self._outcomes[name] = StackOutcome(diagnostics=diagnostics)
             return _UNKNOWN_OUTPUTS
         try:
@@ -109,19 +109,17 @@ class StackSchedule:
             raise AgentRejected(message, reason=error.reason) from error
         return await self._record(name, run, effect, is_affected=is_affected)
 
-    def _find_obstacles(
+    def _diagnose(
         self, name: str, heirs: Iterable[str], effect: UpstreamEffect
     ) -> tuple[Diagnostic, ...]:
         """Return why a plan of the stack would be misleading, so that it isn't made."""
         stack = self.stacks.stacks[name]
         if stack.unit and stack.unit.problem:
             return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
-        if stack.obstacles:
-            return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.obstacles)
+        if stack.problems:
+            return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
         unsure = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
-        return tuple(
-            Diagnostic(Reason.OTHER_STACK, detail) for detail in unsure or effect.obstacles
-        )
+        return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in unsure or effect.problems)
 
     async def _record(
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
@@ -177,7 +175,7 @@ class StackSchedule:
             for link in self._graph.unordered[name]
             if self._graph.may_change(link.upstream, without=name)
         )
-        return replace(effect, obstacles=(*effect.obstacles, *unordered))
+        return replace(effect, problems=(*effect.problems, *unordered))
 
     async def _read_upstream(self, link: StackLink) -> tuple[StackLink, PlannedOutputs]:
         if not self._graph.may_change(link.upstream):

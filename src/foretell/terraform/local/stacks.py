@@ -33,7 +33,7 @@ from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
-from foretell.terraform.local.obstacles import find_obstacles
+from foretell.terraform.local.preflight import run_preflight_checks
 from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
@@ -69,7 +69,7 @@ class TargetStack:
     error: str = ""
     unit: Unit | None = None
     is_target: bool = True
-    obstacles: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
     """Why a plan wouldn't be the one that the team gets."""
     question_if_no_state: str = ""
     """Set if the stack is a guess, and the change doesn't add it. Then it must have a state."""
@@ -100,7 +100,7 @@ class RepositoryStacks:
                     return {other: True}
                 # A state in the repository can move with its folder.
                 may_be_same = may_be_equal(*addresses) or all(TREE in item for item in addresses)
-                is_unclear = new.obstacles and new.folder == old.folder
+                is_unclear = new.problems and new.folder == old.folder
                 if is_unclear or (may_be_same and new.context.current is None):
                     heirs[other] = False
         return heirs
@@ -144,7 +144,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
     target = TargetStack(context, stack.module, interface, (*config.depends_on,), unit=stack.unit)
     if context.revisions is None:
         return target
-    target = replace(target, obstacles=await find_obstacles(context, config, stack, tools))
+    target = replace(target, problems=await run_preflight_checks(context, config, stack, tools))
     if not (context.current and context.proposed):
         changes = await Sources(tools.settings).compare(*context.revisions)
         is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
@@ -189,7 +189,7 @@ async def has_equal_inputs(context: DispatchContext, tools: AgentTools) -> bool:
 
 
 def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:
-    """Give an obstacle to each stack that starts to use the state of another one.
+    """Give a problem to each stack that starts to use the state of another one.
 
     Otherwise, a change could plan production's state under the name and the rules of staging.
     """
@@ -199,14 +199,14 @@ def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:
         others = targets if stack.has_new_address and is_known(address) else ()
         owners = [x for x in others if x.interface.address == address and not x.is_removed]
         owner = next((x for x in owners if _identify(x) != _identify(stack)), None)
-        obstacles = stack.obstacles
+        problems = stack.problems
         if owner:
             name = f"{owner.folder or '.'} in {owner.context.side.environment['name']}"
-            obstacles += (
+            problems += (
                 f"this stack would have the same state as {name}. Give it another backend key or "
                 "workspace",
             )
-        checked.append(replace(stack, obstacles=obstacles))
+        checked.append(replace(stack, problems=problems))
     return checked
 
 

@@ -24,14 +24,14 @@ from foretell.text.paths import list_parents
 from foretell.text.wording import join_names
 
 
-async def find_obstacles(
+async def run_preflight_checks(
     context: DispatchContext, config: TerraformConfig, stack: Stack, tools: AgentTools
 ) -> tuple[str, ...]:
     """Return the reasons why the result of a stack is unknown without planning it."""
     if config.question:
         return (config.question,)
-    if obstacle := _find_job_options(config, tools.secrets):
-        return (obstacle,)
+    if problem := _find_job_options(config, tools.secrets):
+        return (problem,)
     ignored: Sequence[str] = ()
     if (checkout := find_checkout(context, config.repository.url)).is_absolute():
         list_files = partial(list_ignored, checkout)
@@ -40,7 +40,7 @@ async def find_obstacles(
     # An entry of `env` is a decision about its variable, even if it's for another environment.
     decided = {entry if isinstance(entry, str) else entry.name for entry in config.env}
     withheld = {x for x in tools.secrets.list_set_names() if not is_reserved_variable(x)} - decided
-    return await tools.isolation.run(_list_obstacles, stack, keys, ignored, withheld)
+    return await tools.isolation.run(_list_problems, stack, keys, ignored, withheld)
 
 
 def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str:
@@ -59,21 +59,21 @@ def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> s
     return ""
 
 
-def _list_obstacles(
+def _list_problems(
     stack: Stack, keys: Collection[str], ignored: Sequence[str], withheld: Collection[str]
 ) -> tuple[str, ...]:
-    obstacles = [] if stack.unit else list(_find_missing_keys(stack, keys))
+    problems = [] if stack.unit else list(_find_missing_keys(stack, keys))
     if names := _find_read_variables(stack, withheld):
-        obstacles.append(
+        problems.append(
             f"the stack reads {join_names(names)} from the environment, which is set here, but "
             "which `env` doesn't pass to Terraform. Add it to `env` in the inventory, or unset it"
         )
     if needed := [path for path in ignored if _is_input(stack, path)]:
-        obstacles.append(
+        problems.append(
             f"Terraform would read {join_names(needed)}, which git ignores, so a plan doesn't get "
             "it. Commit it, or pass variables as TF_VAR_… in `env` and move the file away"
         )
-    return tuple(obstacles)
+    return tuple(problems)
 
 
 def _find_read_variables(stack: Stack, names: Collection[str]) -> list[str]:
