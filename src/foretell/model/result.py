@@ -98,8 +98,9 @@ READ_DURING_APPLY = "read during the apply"
 VALUES = Kind("values")
 """The kind of Helm values. They count as a change only if the objects may change too."""
 UNRENDERED = Kind("unrendered")
-"""The kind of an extra result that is added if there are gaps. It lets rules detect gaps even if
-the main result has changes, and so isn't unknown. Its diff shows the changed input files."""
+"""The kind of an extra result that is added if there are render problems. It lets rules detect
+render problems even if the main result has changes, and so isn't unknown. Its diff shows the
+changed input files."""
 
 
 def format_object_title(kind: str, namespace: str, name: str) -> str:

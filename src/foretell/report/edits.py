@@ -261,9 +261,11 @@ def describe_inputs(rollup: TargetRollup) -> str:
 
 def is_partly_unknown(rollup: TargetRollup) -> bool:
     """Return whether a target has known changes, and sources that couldn't be rendered."""
-    has_gaps = any(item.kind == UNRENDERED and item.has_changes is None for item in rollup.results)
+    has_render_problems = any(
+        item.kind == UNRENDERED and item.has_changes is None for item in rollup.results
+    )
     is_changed = classify_target(rollup) is TargetCategory.CHANGED
-    return is_changed and (has_gaps or diagnostic.is_unknown(rollup.diagnostics))
+    return is_changed and (has_render_problems or diagnostic.is_unknown(rollup.diagnostics))
 
 
 def is_unknown(rollup: TargetRollup) -> bool:

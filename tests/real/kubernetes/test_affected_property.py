@@ -50,7 +50,7 @@ async def test_both_modes_find_the_same_changes(planner: Planner, seed: int) -> 
         assert affected.changed_files == everything.changed_files, commit
         assert affected.is_affected or not affected.changed_files, commit
         if describe_outcome(affected) != describe_outcome(everything):
-            # Only the errors and gaps that the base already had may be left out.
+            # Only the errors and render problems that the base already had may be left out.
             before = await planner.commit(base, {}, plans_all=True)
             assert describe_outcome(before) != (False, ""), commit
         if not everything.failure or random.random() < 0.3:

@@ -226,8 +226,8 @@ def test_a_resource_that_is_named_after_its_deployment_is_not_repeated() -> None
 
 
 def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
-    gap = replace(make_result("unrendered"), has_changes=None)
-    report = CommitReport("1", (make_plan("web", make_invocation(*CHANGED.results, gap)),))
+    problem = replace(make_result("unrendered"), has_changes=None)
+    report = CommitReport("1", (make_plan("web", make_invocation(*CHANGED.results, problem)),))
     check = make_commit_check(report)
     assert check.title == "web: payment-api v1.2.3 → v1.2.4 (partly unknown)"
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from foretell.kubernetes.sources.allow_lists import AllowList
-from foretell.kubernetes.sources.specs import RenderGap
+from foretell.kubernetes.sources.specs import RenderProblem
 from foretell.reasons import Reason
 
 _JSONNET_VARIABLE = AllowList("name value code")
@@ -87,10 +87,10 @@ APPLICATION_SET = AllowList(
 )
 
 
-def describe_undeclared(paths: Iterable[str]) -> list[RenderGap]:
-    """Return a gap for each field that isn't in a list. A newer Argo CD may have it."""
+def describe_undeclared(paths: Iterable[str]) -> list[RenderProblem]:
+    """Return a render problem for each field that isn't in a list. A newer Argo CD may have it."""
     return [
-        RenderGap(
+        RenderProblem(
             f"{path} isn't a field of Argo CD 3.5. Check its spelling",
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,

@@ -13,7 +13,7 @@ from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
 from foretell.kubernetes.argocd.steps import StepContext, map_together
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.specs import ApplicationSet, RenderGap
+from foretell.kubernetes.sources.specs import ApplicationSet, RenderProblem
 from foretell.model.context import merge_config
 from foretell.model.diagnostic import make_answer
 from foretell.reasons import Reason
@@ -32,16 +32,16 @@ def record_generator_inputs(context: StepContext, source: ApplicationSet) -> Non
 
 
 def generate_applications(context: StepContext, source: ApplicationSet) -> RenderResult:
-    """Return the Applications, with a gap for each generator that needs another system.
+    """Return the Applications, with a render problem for each generator that needs another system.
 
     Raises AgentRejected for an error that stops the controller from changing any Application.
     """
     templates = SetTemplates(Fields(source.spec, "spec."), context)
-    generated, gaps = _run_generators(templates, source)
+    generated, problems = _run_generators(templates, source)
     applications = map_together(lambda item: _make_application(templates, *item), generated)
     names = [Fields(item).get_map("metadata").get_str("name") for item in applications]
-    gaps += (
-        RenderGap(
+    problems += (
+        RenderProblem(
             f"it generates several Applications named {name}. Only the first one is deployed",
             Reason.SEVERAL_DEFINITIONS,
             is_error=True,
@@ -52,13 +52,13 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     )
     unique = dict(zip(reversed(names), reversed(applications), strict=True))
     documents = tuple(YamlDocument(dump(item)) for item in reversed(unique.values()))
-    return RenderResult(documents, gaps=(*gaps, *_list_cluster_gaps(source)))
+    return RenderResult(documents, problems=(*problems, *_list_cluster_problems(source)))
 
 
 def _run_generators(
     templates: SetTemplates, source: ApplicationSet
-) -> tuple[_Generated, list[RenderGap]]:
-    spec, gaps = templates.spec, []
+) -> tuple[_Generated, list[RenderProblem]]:
+    spec, problems = templates.spec, []
     runner = GeneratorRunner(templates, source.clusters or ())
 
     def run(generator: Fields, kind: str) -> _Generated:
@@ -69,12 +69,12 @@ def _run_generators(
         try:
             return [(template, parameters) for parameters in runner.generate(generator, kind)]
         except NotRenderable as error:
-            gaps.append(RenderGap.from_error(error))
+            problems.append(RenderProblem.from_error(error))
             return []
 
     entries = [(item, kind) for item in spec.get_maps("generators") for kind in list_kinds(item)]
     results = map_together(lambda entry: run(*entry), entries)
-    return [item for result in results for item in result], gaps
+    return [item for result in results for item in result], problems
 
 
 def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
@@ -83,9 +83,9 @@ def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
     return uses_metadata and has_cluster_generator(Fields({"generators": [generator.value]}))
 
 
-def _list_cluster_gaps(source: ApplicationSet) -> Iterator[RenderGap]:
+def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if source.clusters is None and source.uses_clusters:
-        yield RenderGap(
+        yield RenderProblem(
             f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}",
             Reason.UNKNOWN_CLUSTERS,
             answer=make_answer(
@@ -96,7 +96,7 @@ def _list_cluster_gaps(source: ApplicationSet) -> Iterator[RenderGap]:
         )
     for cluster in source.clusters or ():
         if not cluster.server:
-            yield RenderGap(
+            yield RenderProblem(
                 f"cannot read the name and the server of the cluster in {cluster.name}. List the "
                 "clusters under `clusters` in the inventory",
                 Reason.UNKNOWN_CLUSTERS,

@@ -14,7 +14,7 @@ from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import GitPath, RenderGap
+from foretell.kubernetes.sources.specs import GitPath, RenderProblem
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 
@@ -48,12 +48,12 @@ def read_directory(
             if _has_manifests(content, file):
                 documents.append(reader.read_document(path))
         except AmbiguousYaml as error:
-            reader.skip_file(RenderGap.from_error(error), path, content, is_alone=True)
+            reader.skip_file(RenderProblem.from_error(error), path, content, is_alone=True)
     return documents, programs
 
 
 def _list_files(reader: RepositoryReader, folder: Path, *, recurse: bool) -> Iterator[Path]:
-    """Yield the files with a manifest's extension. Records a gap for each submodule."""
+    """Yield the files with a manifest's extension. Records a render problem for each submodule."""
     paths = sorted(folder.iterdir())
     if not paths:
         reader.record_submodule(folder)

@@ -38,7 +38,7 @@ from foretell.kubernetes.sources.specs import (
     ArgoSource,
     GitPath,
     RemoteChart,
-    RenderGap,
+    RenderProblem,
 )
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -53,7 +53,8 @@ class ApplicationSetRenderer(Renderer[ApplicationSet]):
     source_type = ApplicationSet
 
     async def find_inputs(self, inspector: SourceInspector, source: ApplicationSet) -> Inputs:
-        # After an error, the render has a gap, and the walk then adds its possible inputs.
+        # After an error, the render has a render problem, and the walk then adds its possible
+        # inputs.
         return (await _record_step(inspector, record_generator_inputs, source))[0]
 
     async def render(self, context: RenderContext, source: ApplicationSet) -> RenderResult:
@@ -85,14 +86,14 @@ class ApplicationRenderer(Renderer[ArgoSource]):
 
     async def render(self, context: RenderContext, source: ArgoSource) -> RenderResult:
         resolved = await _Steps(context).run(resolve_source, _add_plugins(context, source))
-        output = RenderResult(resolved.documents, gaps=resolved.gaps)
+        output = RenderResult(resolved.documents, problems=resolved.problems)
         for part in resolved.parts:
             rendered = await context.render(part)
             # A source with several parts has only Jsonnet files, which are never random.
             output = replace(
                 rendered,
                 documents=output.documents + rendered.documents,
-                gaps=output.gaps + rendered.gaps,
+                problems=output.problems + rendered.problems,
             )
             check_render_size(sum(len(document.text) for document in output.documents))
         return output
@@ -183,11 +184,11 @@ class _Steps:
             answers += zip(jobs, await self._render_templates(jobs), strict=True)
         return tuple(answers)
 
-    async def _fetch(self, remote: Remote | RemoteChart) -> Path | bytes | RenderGap | None:
+    async def _fetch(self, remote: Remote | RemoteChart) -> Path | bytes | RenderProblem | None:
         with suppress(NotRenderable):  # fetching reports it
             if isinstance(remote, GitPath) and self._context.is_in_planned_revision(remote):
                 return None
-        return await self._context.fetch_source(remote) if self._fetches else RenderGap("")
+        return await self._context.fetch_source(remote) if self._fetches else RenderProblem("")
 
     async def _render_templates(self, jobs: Sequence[GoTemplateJob]) -> Sequence[Sequence[str]]:
         context, run_isolated = self._context, self._context.tools.isolation.run

@@ -28,7 +28,7 @@ from foretell.kubernetes.sources.specs import (
     ArgoSource,
     GitPath,
     RemoteChart,
-    RenderGap,
+    RenderProblem,
     SourceSpec,
 )
 from foretell.model.diagnostic import make_answer
@@ -36,7 +36,7 @@ from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps
 
 TOOLS = ("kustomize", "helm", "directory", "plugin")
-_UNKNOWN_REVISION_GAP = RenderGap(
+_UNKNOWN_REVISION_PROBLEM = RenderProblem(
     "it uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff has "
     f"`{UNKNOWN_REVISION}` in its place",
     Reason.CLUSTER_DATA,
@@ -53,7 +53,7 @@ class ResolvedSource:
 
     parts: tuple[SourceSpec, ...]
     documents: tuple[YamlDocument, ...] = ()
-    gaps: tuple[RenderGap, ...] = ()
+    problems: tuple[RenderProblem, ...] = ()
     uses_planned_commit: bool = False
 
 
@@ -62,8 +62,8 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
     resolver = _SourceResolver(context, source)
     resolved = resolver.resolve()
     uses_planned_commit = resolver.environment.uses_unknown_revision
-    gaps = (*resolver.gaps, *([_UNKNOWN_REVISION_GAP] if uses_planned_commit else ()))
-    return replace(resolved, gaps=gaps, uses_planned_commit=uses_planned_commit)
+    problems = (*resolver.problems, *([_UNKNOWN_REVISION_PROBLEM] if uses_planned_commit else ()))
+    return replace(resolved, problems=problems, uses_planned_commit=uses_planned_commit)
 
 
 def find_parts(context: StepContext, source: ArgoSource) -> ResolvedSource:
@@ -100,14 +100,14 @@ class _SourceResolver:
         self._context, self._source = context, source
         self._packed_files: Mapping[str, bytes] = {}
         self._reader: RepositoryReader | None = None
-        self.gaps: list[RenderGap] = []
+        self.problems: list[RenderProblem] = []
         location = source.location
         if isinstance(location, RemoteChart):
             self._packed_files = read_chart_files(context.ask(location))
             revision = location.version
         else:
             self._reader = context.open_repository(location)
-            self._reader.gaps = self.gaps
+            self._reader.problems = self.problems
             # Another checkout is named after its commit.
             revision = UNKNOWN_REVISION if self._reader.reads else self._reader.root.name
         self.environment = BuildEnvironment.for_source(source, revision)
@@ -160,7 +160,7 @@ class _SourceResolver:
             if content := self._read_optional(name):
                 patch = Fields.parse(content, name)
                 named_fields = replace(patch, value=apply_overrides({}, patch.value))
-                self.gaps += describe_undeclared(SOURCE.check(named_fields))
+                self.problems += describe_undeclared(SOURCE.check(named_fields))
                 options = apply_overrides(options, patch.value)
         return Fields(options, source.prefix)
 
@@ -211,13 +211,13 @@ class _SourceResolver:
         return self._choose_tool(equivalent)
 
     def _check_plugin_inputs(self, plugin: Fields) -> None:
-        """Add a gap for each input of the plug-in that its equivalent doesn't get."""
+        """Add a render problem for each input of the plug-in that its equivalent doesn't get."""
         used = self.environment.used
         names = (entry.get_str("name") for entry in plugin.get_maps("env"))
         ignored = [f"env {name}" for name in names if f"ARGOCD_ENV_{name}" not in used]
         for name in (*ignored, *plugin.pick("parameters")):
             reason = f"its plug-in gets {plugin.prefix}{name}, which the entry in `plugins` ignores"
-            self.gaps.append(RenderGap(reason, Reason.PLUGIN, lacks_objects=False))
+            self.problems.append(RenderProblem(reason, Reason.PLUGIN, lacks_objects=False))
         if "KUBE_VERSION" in used and not self.environment.values.get("KUBE_VERSION"):
             raise NotRenderable(
                 "it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",

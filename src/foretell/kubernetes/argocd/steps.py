@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile, RenderGap
+from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile, RenderProblem
 from foretell.system.reads import Reads
 
 T = TypeVar("T")
@@ -20,7 +20,7 @@ StepRequest = GitPath | RemoteChart | RemoteFile | GoTemplateJob
 StepAnswers = Sequence[tuple[StepRequest, Any]]
 """A checkout or None for the planned one, a packed chart, a file's content, or rendered templates.
 
-Each can also be a RenderGap.
+Each can also be a RenderProblem.
 """
 
 
@@ -47,7 +47,7 @@ class StepContext:
         """Return the answer, or end the step. Raises NotRenderable if the request failed."""
         if request not in self._answers:
             raise _Unanswered([request])
-        if isinstance(answer := self._answers[request], RenderGap):
+        if isinstance(answer := self._answers[request], RenderProblem):
             raise NotRenderable(answer.message, answer.reason)
         return answer
 

@@ -30,7 +30,7 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     GitPath,
     RemoteChart,
-    RenderGap,
+    RenderProblem,
 )
 from foretell.reasons import Reason
 from foretell.text.nested import find_maps, find_strings, get_field, get_maps
@@ -42,12 +42,12 @@ _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
     spec = owner.fields.get_map("spec")
-    gaps = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
+    problems = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
     if spec.pick("preservedFields"):
         reason = "spec.preservedFields keeps labels and annotations that only the cluster knows"
-        gaps.append(RenderGap(reason, Reason.CLUSTER_DATA, lacks_objects=False))
+        problems.append(RenderProblem(reason, Reason.CLUSTER_DATA, lacks_objects=False))
     source = ApplicationSet(spec.value, uses_clusters=has_cluster_generator(spec))
-    return DeploySpec((source,), owner.namespace, gaps=tuple(gaps))
+    return DeploySpec((source,), owner.namespace, problems=tuple(problems))
 
 
 def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
@@ -78,7 +78,7 @@ def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -
         tuple(rendered),
         destination.namespace or "default",
         "" if destination.is_in_cluster else destination.cluster,
-        gaps=tuple(allow_lists.describe_undeclared(undeclared)),
+        problems=tuple(allow_lists.describe_undeclared(undeclared)),
     )
 
 

@@ -76,8 +76,9 @@ class ComparedRow:
 class ClusterInput:
     """What a plan knows about one cluster.
 
-    `neighbors` are other objects in the cluster, which don't change. `has_gaps` means that a source
-    that matters wasn't rendered. If the plan has skipped it on purpose, it also `lacks_neighbors`.
+    `neighbors` are other objects in the cluster, which don't change. `has_render_problems` means
+    that a source that matters wasn't rendered. If the plan has skipped it on purpose, it also
+    `lacks_neighbors`.
 
     `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_owners` has the
     titles of the Flux and Argo CD objects whose objects are known, as far as they share a topic
@@ -88,7 +89,7 @@ class ClusterInput:
     rows: Sequence[ComparedRow]
     settings: CompareSettings = COMPARE_ALL
     neighbors: Sequence[KubeObject] = field(default=(), repr=False)
-    has_gaps: bool = False
+    has_render_problems: bool = False
     lacks_neighbors: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()

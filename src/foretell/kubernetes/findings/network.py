@@ -152,7 +152,7 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
             texts = find_strings([alias, item.value.get("data"), list_settings(item.pod)])
             if any(_has_host(text, service, item.identity.namespace) for text in texts):
                 message = f"{item} still has the host name of {service}, which this change removes"
-                is_certain = alias and not cluster.input.has_gaps
+                is_certain = alias and not cluster.input.has_render_problems
                 severity = Severity.BREAKS if is_certain else Severity.NOTE
                 yield item.report(severity, Check.MISSING_OBJECT, (), message, service)
 

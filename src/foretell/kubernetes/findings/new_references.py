@@ -73,7 +73,9 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         if meant:
             message += f". They have {'/'.join(filter(None, meant))}"
         is_followed = item.release and item.release.deployer.tool is DeployTool.FLUX
-        is_certain = link.verb == "depends on" and is_followed and not cluster.input.has_gaps
+        is_certain = (
+            link.verb == "depends on" and is_followed and not cluster.input.has_render_problems
+        )
         severity = Severity.BREAKS if is_certain else Severity.NOTE
         yield item.report(severity, Check.MISSING_OBJECT, link.path, message)
 
@@ -119,7 +121,9 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             if similar_names:
                 message += f". Did you mean `{similar_names[0]}`?"
             severity = (
-                Severity.BREAKS if is_certain and not cluster.input.has_gaps else Severity.NOTE
+                Severity.BREAKS
+                if is_certain and not cluster.input.has_render_problems
+                else Severity.NOTE
             )
             yield item.report(severity, Check.MISSING_OBJECT, MIDDLEWARES, message, removed)
 

@@ -36,7 +36,7 @@ def is_created_again(cluster: Transition, address: Address) -> bool:
 
 def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[str]) -> bool:
     """Return whether an operator or a source that isn't rendered may use one of these names."""
-    if cluster.input.has_gaps:
+    if cluster.input.has_render_problems:
         return True
     for item in cluster.after.objects.values():
         identity = item.identity

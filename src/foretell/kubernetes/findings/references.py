@@ -144,7 +144,7 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
         if lost and not cluster.after.find(scope.address):
             names = join_objects(lost)
             message = f"Deleting {scope} also deletes {names}, which the manifests still have"
-            severity = Severity.NOTE if cluster.input.has_gaps else Severity.BREAKS
+            severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
             yield scope.report(severity, Check.DELETED_SCOPE, (), message)
 
 
@@ -226,7 +226,7 @@ def _find_diagnostic(
     pull_secrets = (other.target for other in list_links(item) if other.verb == PULLS)
     if link.verb == PULLS and any(map(cluster.after.find, pull_secrets)):
         return ". Its other pull secrets may suffice"
-    if cluster.input.has_gaps and not cause.identity.group.endswith("toolkit.fluxcd.io"):
+    if cluster.input.has_render_problems and not cause.identity.group.endswith("toolkit.fluxcd.io"):
         return ", unless a source that isn't rendered has it"
     return ""
 

@@ -42,7 +42,7 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
         make_deploy_spec(release, spec, release.namespace),
         placeholders=tuple(values.placeholders),
         lacks_references=bool(values.absent),
-        gaps=tuple(values.gaps),
+        problems=tuple(values.problems),
         notes=tuple(values.notes),
     )
 

@@ -22,7 +22,7 @@ from foretell.kubernetes.sources.objects import (
     YamlDocument,
     parse_objects,
 )
-from foretell.kubernetes.sources.specs import DeploySpec, RenderGap, ResourceSet
+from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem, ResourceSet
 from foretell.reasons import Reason
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import dump
@@ -110,7 +110,7 @@ def translate_error(message: str) -> AgentRejected:
 def parse_template_output(output: str) -> RenderResult:
     """Return the objects in the helper chart's output. The first definition of an object wins."""
     objects: dict[str, YamlDocument] = {}
-    gaps = set()
+    problems = set()
     for text in Fields.parse(output, "the rendered templates").get_strs("texts"):
         for value in parse_objects(text, "a rendered template"):
             metadata = value["metadata"]
@@ -119,11 +119,13 @@ def parse_template_output(output: str) -> RenderResult:
                 continue
             key = read_group_kind(value), get_field(metadata, "namespace"), metadata.get("name")
             objects.setdefault(repr(key), YamlDocument.from_object(value, ""))
-            gaps |= {
+            problems |= {
                 name for name in _CLUSTER_DATA_ANNOTATIONS if f"{_GROUP}/{name}" in annotations
             }
-    reasons = (f"{_GROUP}/{name} needs data from the cluster" for name in sorted(gaps))
+    reasons = (f"{_GROUP}/{name} needs data from the cluster" for name in sorted(problems))
     return RenderResult(
         tuple(objects.values()),
-        gaps=tuple(RenderGap(text, Reason.CLUSTER_DATA, lacks_objects=False) for text in reasons),
+        problems=tuple(
+            RenderProblem(text, Reason.CLUSTER_DATA, lacks_objects=False) for text in reasons
+        ),
     )

@@ -12,7 +12,7 @@ from foretell.kubernetes.helm.chart import check_value_count
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.set_values import escape_value, set_values
-from foretell.kubernetes.sources.specs import Placeholder, RenderGap, find_placeholders
+from foretell.kubernetes.sources.specs import Placeholder, RenderProblem, find_placeholders
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 
@@ -24,7 +24,7 @@ class ReleaseValues:
     values: dict[str, Any] = field(default_factory=dict, repr=False)
     placeholders: list[Placeholder] = field(default_factory=list)
     absent: list[ObjectData] = field(default_factory=list)
-    gaps: list[RenderGap] = field(default_factory=list)
+    problems: list[RenderProblem] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @classmethod
@@ -61,8 +61,12 @@ class ReleaseValues:
             message = f"it takes values from {data.source}, and {reason}"
             if reference.get_str("kind") != "Secret":  # it may have all of the configuration
                 raise NotRenderable(message, Reason.HIDDEN_VALUE)
-            gap = RenderGap(message, Reason.HIDDEN_VALUE, lacks_objects=False, has_placeholder=True)
-            self.gaps.append(replace(gap, fingerprint=digest("values", key, text, data.version)))
+            problem = RenderProblem(
+                message, Reason.HIDDEN_VALUE, lacks_objects=False, has_placeholder=True
+            )
+            self.problems.append(
+                replace(problem, fingerprint=digest("values", key, text, data.version))
+            )
             self.placeholders.append(Placeholder("", data.source, is_defined=True))
         else:
             self.placeholders += find_placeholders(data.placeholders, text)

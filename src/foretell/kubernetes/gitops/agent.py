@@ -218,7 +218,7 @@ class SourceAgent(KubernetesAgent[C]):
         left_out = find_left_out_objects(pairs)
         failing = set()
         for render in pairs.proposed:
-            if any(gap.is_error and not gap.check for gap in render.gaps):
+            if any(problem.is_error and not problem.check for problem in render.problems):
                 failing.add(render.source.title)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
@@ -249,7 +249,8 @@ class SourceAgent(KubernetesAgent[C]):
             notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
         render_context = self.make_context(checkout, config, context)
-        # Files are for links, and to prove that a gap is untouched. The walk narrows this down.
+        # Files are for links, and to prove that a render problem is untouched. The walk narrows
+        # this down.
         render_context.tracks_origins = links_files or bool(context.revisions)
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
@@ -317,10 +318,10 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
     for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
         if render is None:
             continue
-        for gap in render.gaps:
-            if gap.error and gap.is_error:
+        for problem in render.problems:
+            if problem.error and problem.is_error:
                 with mask_errors(prefix=prefix):
-                    raise gap.error
+                    raise problem.error
 
 
 def _list_installs(
@@ -335,7 +336,7 @@ def _list_installs(
         render = pair.after
         if render and render.source.helm_release and render.source.key in cascade.installs:
             may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
-            has_failed = any(gap.error for gap in render.gaps)
+            has_failed = any(problem.error for problem in render.problems)
             if may_differ or has_failed or context.has_mandatory_rules:
                 installs.append(pair)
     return installs
@@ -357,11 +358,11 @@ async def _render_installs(
     replacements = {}
     async for pair, render in run_batches(install, installs):
         upgrade = pair.renders[-1]
-        upgrade_gaps = [gap for gap in upgrade.gaps if not gap.is_error]
+        upgrade_problems = [problem for problem in upgrade.problems if not problem.is_error]
         replacements[pair.source] = replace(
             render,
             variants=(*upgrade.objects, *upgrade.second_render),
-            gaps=tuple(dict.fromkeys((*render.gaps, *upgrade_gaps))),
+            problems=tuple(dict.fromkeys((*render.problems, *upgrade_problems))),
             values=(*render.values, *upgrade.values),
         )
     updated = []

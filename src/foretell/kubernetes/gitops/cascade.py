@@ -160,7 +160,7 @@ class _Follower:
         if after:
             proposed = replace(
                 _read_rules(after),
-                is_empty=key not in self._filled and not after.gaps,
+                is_empty=key not in self._filled and not after.problems,
                 has_changed_files=after.source.title in self._with_changed_files,
                 has_other_changes=key in self._changed_elsewhere,
             )

@@ -13,34 +13,34 @@ from foretell.errors import MissingPath
 from foretell.kubernetes.gitops.pairs import SourcePair
 from foretell.kubernetes.gitops.uses import list_source_paths
 from foretell.kubernetes.helm.render import ChartError
-from foretell.kubernetes.sources.specs import RenderGap
+from foretell.kubernetes.sources.specs import RenderProblem
 
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 """Matches a variable in an error message, or Go's error for one where a number is expected."""
 _MISSING_JSONNET_VARIABLE = re.compile(r"undefined external variable|missing argument", re.I)
 
 
-def is_certain_error(gap: RenderGap, pair: SourcePair, *, assumes_sources: bool) -> bool:
+def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:
     """Return whether a new error would also occur in the real deployment, whatever that is.
 
     Args:
         assumes_sources: Whether the planned revision stands in for other branches and tags.
     """
-    if gap.missing_value or gap.check or not gap.is_error:
+    if problem.missing_value or problem.check or not problem.is_error:
         return False
-    if _VARIABLE.search(gap.message) or _MISSING_JSONNET_VARIABLE.search(gap.message):
+    if _VARIABLE.search(problem.message) or _MISSING_JSONNET_VARIABLE.search(problem.message):
         return False
-    if assumes_sources and _may_fit_other_revision(gap, pair):
+    if assumes_sources and _may_fit_other_revision(problem, pair):
         return False
 
-    if isinstance(gap.error, ChartError):
-        return gap.error.failure.is_syntax_error
-    return not (isinstance(gap.error, MissingPath) and gap.error.is_ignored)
+    if isinstance(problem.error, ChartError):
+        return problem.error.failure.is_syntax_error
+    return not (isinstance(problem.error, MissingPath) and problem.error.is_ignored)
 
 
-def _may_fit_other_revision(gap: RenderGap, pair: SourcePair) -> bool:
+def _may_fit_other_revision(problem: RenderProblem, pair: SourcePair) -> bool:
     """Return whether the deployer's settings may be right for the revision that it really reads."""
     if not pair.has_same_spec:
         return True
     named_paths = {posixpath.normpath(path) for path in list_source_paths(pair.source)}
-    return isinstance(gap.error, MissingPath) and gap.error.path in named_paths
+    return isinstance(problem.error, MissingPath) and problem.error.path in named_paths

@@ -28,7 +28,11 @@ from foretell.kubernetes.gitops.applications import (
 )
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.findings import ComparedClusters
-from foretell.kubernetes.gitops.incomparable import LeftOut, find_overwritten_objects, list_own_gaps
+from foretell.kubernetes.gitops.incomparable import (
+    LeftOut,
+    find_overwritten_objects,
+    list_own_problems,
+)
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.gitops.uses import lacks_only_owners, list_idle_uses, list_uses
@@ -226,9 +230,12 @@ class RowComparer:
         failed = []
         for pair in self.pairs.affected:
             # After a failed `required`, the objects have a placeholder in place of the value.
-            gaps = *list_own_gaps(pair.after, pair.before), *list_own_gaps(pair.before, pair.after)
+            problems = (
+                *list_own_problems(pair.after, pair.before),
+                *list_own_problems(pair.before, pair.after),
+            )
             lacks_objects = any(render.lacks_objects for render in pair.renders)
-            if lacks_objects or any(gap.is_error for gap in gaps):
+            if lacks_objects or any(problem.is_error for problem in problems):
                 failed.append(pair)
         return failed
 
@@ -320,7 +327,7 @@ class RowComparer:
         is_only_odd_yaml = reasons in ({Reason.ODD_YAML}, {Reason.ODD_YAML, Reason.ONE_SIDE})
         if not is_only_odd_yaml or self.left_out.current:
             return False
-        return not any(pair.after.gaps for pair in row.pairs if pair.after and pair.is_affected)
+        return not any(pair.after.problems for pair in row.pairs if pair.after and pair.is_affected)
 
     async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> Done:
         pairs, target = self.pairs, self.target
@@ -403,7 +410,7 @@ class RowComparer:
     async def _diff_unrendered_inputs(
         self, row: Row, result: KindResult, secrets: frozenset[str]
     ) -> KindResult:
-        """Return the result `unrendered`, with the changed inputs of the sources that have gaps.
+        """Return the result `unrendered`, with the changed inputs of sources with render problems.
 
         The spec of a Flux or Argo CD object isn't among them, because it's compared as an object.
         """
@@ -422,8 +429,14 @@ class RowComparer:
     ) -> ChangedInputs:
         changes, files, settings = self.target.changes, set[str](), {}
         for pair in pairs:
-            unreadable = {gap.file for gap in pair.gaps if gap.lacks_objects or gap.has_placeholder}
-            if "" in unreadable:  # a gap doesn't name its file, so any file may be behind it
+            unreadable = {
+                problem.file
+                for problem in pair.problems
+                if problem.lacks_objects or problem.has_placeholder
+            }
+            if (
+                "" in unreadable
+            ):  # a render problem doesn't name its file, so any file may be behind it
                 files |= pair.changed_files
             else:  # the other files are shown as objects
                 files |= pair.changed_files & unreadable

@@ -1,8 +1,8 @@
 """Decide what each pair of renders leaves open.
 
-A render only knows its own gaps. Whether a gap is an error of the change, hides a part of it, or
-was there before and doesn't matter, depends on the other side. Each function in `DIAGNOSTICS` looks
-at one kind of diagnostic, and none depends on another.
+A render only knows its own render problems. Whether a render problem is an error of the change,
+hides a part of it, or was there before and doesn't matter, depends on the other side. Each function
+in `DIAGNOSTICS` looks at one kind of diagnostic, and none depends on another.
 """
 
 import posixpath
@@ -16,8 +16,8 @@ from foretell.kubernetes.diff.releases import has_new_queries
 from foretell.kubernetes.gitops.certain_errors import is_certain_error
 from foretell.kubernetes.gitops.incomparable import (
     is_repaired,
-    list_new_gaps,
-    list_own_gaps,
+    list_new_problems,
+    list_own_problems,
     list_toggled_namespaces,
 )
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
@@ -28,9 +28,9 @@ from foretell.kubernetes.sources.remotes import is_same_repository, parse_source
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
-    GapScope,
     Placeholder,
-    RenderGap,
+    ProblemScope,
+    RenderProblem,
     ValueOrigin,
     find_placeholders,
 )
@@ -96,7 +96,8 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
     for find in DIAGNOSTICS:
         diagnostics += find(pair, change)
 
-    # Several gaps can lead to the same diagnostic. Drop a pre-existing one if an equal one is new.
+    # Several render problems can lead to the same diagnostic. Drop a pre-existing one if an equal
+    # one is new.
     superseded = {
         replace(diagnostic, is_standing=True)
         for diagnostic in diagnostics
@@ -105,105 +106,107 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
     return [diagnostic for diagnostic in diagnostics if diagnostic not in superseded]
 
 
-# Gaps
+# Render problems
 
 
-def _diagnose_new_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
-    """A gap that only the change has is its error, or hides its effect."""
+def _diagnose_new_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
+    """A render problem that only the change has is its error, or hides its effect."""
     title = pair.source.title
-    for gap in list_new_gaps(pair, change.pairs):
-        is_deleted = gap.missing_input and gap.file in pair.changed_files
-        is_error = gap.is_error and not _may_come_from_ci(gap, pair)
+    for problem in list_new_problems(pair, change.pairs):
+        is_deleted = problem.missing_input and problem.file in pair.changed_files
+        is_error = problem.is_error and not _may_come_from_ci(problem, pair)
         if is_deleted or (is_error and not _may_be_due_to_cluster_name(pair, change)):
-            is_certain = is_certain_error(gap, pair, assumes_sources=change.assumes_sources)
-            yield Diagnostic(Reason.NEW_ERROR, gap.message, title, is_certain=is_certain)
-        elif gap.has_placeholder and (gap.missing_input or pair.before is None):
-            yield _assume_placeholder(gap, pair)
+            is_certain = is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
+            yield Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
+        elif problem.has_placeholder and (problem.missing_input or pair.before is None):
+            yield _assume_placeholder(problem, pair)
         else:
-            yield Diagnostic(_get_reason(gap), gap.message, title, answer=gap.answer)
+            yield Diagnostic(_get_reason(problem), problem.message, title, answer=problem.answer)
 
 
-def _may_come_from_ci(gap: RenderGap, pair: SourcePair) -> bool:
+def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
     """Return whether the job that deploys a new source may supply a missing input.
 
     That job may not be in the repository yet. Nothing supplies a value whose name is a typo.
     """
-    if gap.missing_value and gap.missing_value.origin is ValueOrigin.UNKNOWN:
+    if problem.missing_value and problem.missing_value.origin is ValueOrigin.UNKNOWN:
         return False
-    return gap.has_placeholder and pair.before is None and not pair.source.owner
+    return problem.has_placeholder and pair.before is None and not pair.source.owner
 
 
-def _diagnose_old_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
-    """A gap that both sides have isn't the fault of the change, but may still hide its effect."""
+def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
+    """A pre-existing render problem isn't the change's fault, but may still hide its effect."""
     if pair.after is None:
         return
-    title, new_gaps = pair.source.title, list_new_gaps(pair, change.pairs)
+    title, new_problems = pair.source.title, list_new_problems(pair, change.pairs)
     refusals = set()
-    for gap in pair.after.gaps:
-        if gap in new_gaps:
+    for problem in pair.after.problems:
+        if problem in new_problems:
             continue
-        is_refused_by_flux = bool(gap.check)
-        if is_refused_by_flux and not gap.lacks_objects:
+        is_refused_by_flux = bool(problem.check)
+        if is_refused_by_flux and not problem.lacks_objects:
             # The cluster may run a version of Flux that accepts it. One example is enough.
-            if gap.check not in refusals:
-                detail = f"Flux would refuse {title} with or without this change: {gap.message}"
+            if problem.check not in refusals:
+                detail = f"Flux would refuse {title} with or without this change: {problem.message}"
                 yield Diagnostic(Reason.REMARK, detail, title, is_standing=True)
-            refusals.add(gap.check)
-        elif gap.is_error and not is_refused_by_flux and not change.compares_revisions:
+            refusals.add(problem.check)
+        elif problem.is_error and not is_refused_by_flux and not change.compares_revisions:
             # Both sides have this error, but a recorded version was deployed, so it worked.
-            yield Diagnostic(Reason.NEW_ERROR, gap.message, title)
-        elif gap.has_placeholder and gap.file not in pair.changed_files:
-            yield replace(_assume_placeholder(gap, pair), is_standing=True)
+            yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
+        elif problem.has_placeholder and problem.file not in pair.changed_files:
+            yield replace(_assume_placeholder(problem, pair), is_standing=True)
         else:
-            prefix = "it fails with or without this change: " if gap.is_error else ""
-            is_standing = _is_untouched(gap, pair, change) and not change.has_mandatory_rules
-            yield Diagnostic(_get_reason(gap), prefix + gap.message, title, is_standing, gap.answer)
+            prefix = "it fails with or without this change: " if problem.is_error else ""
+            is_standing = _is_untouched(problem, pair, change) and not change.has_mandatory_rules
+            yield Diagnostic(
+                _get_reason(problem), prefix + problem.message, title, is_standing, problem.answer
+            )
 
 
-def _diagnose_lost_gaps(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
-    """With a gap that only the base has, there is nothing to compare with."""
+def _diagnose_lost_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
+    """With a render problem that only the base has, there is nothing to compare with."""
     title = pair.source.title
-    gaps = list_own_gaps(pair.before, pair.after)
+    problems = list_own_problems(pair.before, pair.after)
     if is_repaired(pair):
-        error = next(gap.message for gap in gaps if gap.is_failure)
+        error = next(problem.message for problem in problems if problem.is_failure)
         yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
         return
-    for gap in gaps:
-        if gap.missing_input:
-            yield _assume_placeholder(gap, pair)
-        elif gap.lacks_objects or not gap.check:
-            prefix = CURRENT_SIDE if gap.is_error else ""
-            yield Diagnostic(_get_reason(gap), prefix + gap.message, title)
+    for problem in problems:
+        if problem.missing_input:
+            yield _assume_placeholder(problem, pair)
+        elif problem.lacks_objects or not problem.check:
+            prefix = CURRENT_SIDE if problem.is_error else ""
+            yield Diagnostic(_get_reason(problem), prefix + problem.message, title)
 
 
-def _get_reason(gap: RenderGap) -> Reason:
-    return Reason.OLD_ERROR if gap.is_error else gap.reason
+def _get_reason(problem: RenderProblem) -> Reason:
+    return Reason.OLD_ERROR if problem.is_error else problem.reason
 
 
-def _assume_placeholder(gap: RenderGap, pair: SourcePair) -> Diagnostic:
-    """Return the assumption for a gap. All missing Helm values of a source share one."""
+def _assume_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
+    """Return the assumption for a render problem. All missing Helm values of a source share one."""
     title = pair.source.title
-    names = sorted({str(other.missing_value) for other in pair.gaps if other.missing_value})
-    if gap.missing_value and len(names) > 1:
+    names = sorted({str(other.missing_value) for other in pair.problems if other.missing_value})
+    if problem.missing_value and len(names) > 1:
         detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
         return Diagnostic(Reason.PLACEHOLDER, detail, title)
 
-    cause = f"{gap.missing_input} isn't in git" if gap.missing_input else gap.message
-    effect = "renders the chart without them" if gap.omits_values else "uses a placeholder"
+    cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
+    effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
     return Diagnostic(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)
 
 
-def _is_untouched(gap: RenderGap, pair: SourcePair, change: TargetChange) -> bool:
-    """Return whether it's proven that the objects behind an old gap stay the same."""
-    if gap.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
+def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
+    """Return whether it's proven that the objects behind an old render problem stay the same."""
+    if problem.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
         return pair.has_same_spec
-    if gap.scope is GapScope.FINGERPRINT:
+    if problem.scope is ProblemScope.FINGERPRINT:
         return _has_same_destination(pair)
     if not (change.pairs.tracks_files and pair.has_same_spec):
         return False
-    if gap.scope is GapScope.FILE:
-        return gap.file not in pair.changed_files
-    if gap.scope is GapScope.BUILD:
+    if problem.scope is ProblemScope.FILE:
+        return problem.file not in pair.changed_files
+    if problem.scope is ProblemScope.BUILD:
         files = {item.file for item in list_objects(pair.renders)}
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
         return bool(pair.changed_files) and pair.changed_files <= manifests
@@ -423,9 +426,9 @@ def _diagnose_new_placeholders(pair: SourcePair, change: TargetChange) -> Iterat
 
 
 DIAGNOSTICS: Sequence[Callable[[SourcePair, TargetChange], Iterable[Diagnostic]]] = (
-    _diagnose_new_gaps,
-    _diagnose_old_gaps,
-    _diagnose_lost_gaps,
+    _diagnose_new_problems,
+    _diagnose_old_problems,
+    _diagnose_lost_problems,
     _diagnose_namespaces,
     _diagnose_own_artifacts,
     _diagnose_own_sources,

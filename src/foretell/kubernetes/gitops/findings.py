@@ -45,8 +45,10 @@ class ComparedClusters:
             if not diffs[row.name].is_affected:
                 for item in row.sides[-1].objects:
                     neighbors[item.cluster].append(item.value)
-        # With `--all`, unaffected sources have gaps too. The findings must be the same.
-        has_gaps = any(pair.after and pair.after.lacks_objects for pair in self.pairs.affected)
+        # With `--all`, unaffected sources have render problems too. The findings must be the same.
+        has_render_problems = any(
+            pair.after and pair.after.lacks_objects for pair in self.pairs.affected
+        )
         complete, argo_objects = set(), []
         for render in self.pairs.proposed:
             if not render.lacks_objects:
@@ -60,7 +62,7 @@ class ComparedClusters:
                 compared,
                 self.settings,
                 neighbors[name],
-                has_gaps=has_gaps or name in self.pairs.skipped_neighbors,
+                has_render_problems=has_render_problems or name in self.pairs.skipped_neighbors,
                 lacks_neighbors=name in self.pairs.skipped_neighbors,
                 kube_version="" if name else self.kube_version,
                 placeholders=self.placeholders,

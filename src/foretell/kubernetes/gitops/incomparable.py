@@ -1,4 +1,4 @@
-"""Find the objects that can't be compared, so that a gap neither invents nor hides a change."""
+"""Find incomparable objects, so that a render problem neither invents nor hides a change."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -8,7 +8,7 @@ from typing import Any
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, KUSTOMIZE_HASH
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import RenderGap
+from foretell.kubernetes.sources.specs import RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
@@ -22,33 +22,33 @@ class LeftOut:
     proposed: frozenset[RenderedObject] = frozenset()
 
 
-def list_own_gaps(render: Render | None, other: Render | None) -> list[RenderGap]:
-    """Return the gaps of one side of a source that its `other` side doesn't have."""
+def list_own_problems(render: Render | None, other: Render | None) -> list[RenderProblem]:
+    """Return the render problems of one side of a source that its `other` side doesn't have."""
     if render is None:
         return []
-    other_gaps = other.gaps if other else ()
-    unmatched = Counter(gap.identity for gap in other_gaps)
+    other_problems = other.problems if other else ()
+    unmatched = Counter(problem.identity for problem in other_problems)
     # If both sides fail one of Flux's checks, the cluster probably runs an older Flux that lacks
     # this check. So no fault of that kind counts.
-    lacking_checks = {gap.check for gap in other_gaps if gap.check}
-    gaps = []
-    for gap in render.gaps:
-        if unmatched[gap.identity] > 0:
-            unmatched[gap.identity] -= 1
-        elif gap.check not in lacking_checks:
-            gaps.append(gap)
-    return gaps
+    lacking_checks = {problem.check for problem in other_problems if problem.check}
+    problems = []
+    for problem in render.problems:
+        if unmatched[problem.identity] > 0:
+            unmatched[problem.identity] -= 1
+        elif problem.check not in lacking_checks:
+            problems.append(problem)
+    return problems
 
 
-def list_new_gaps(pair: SourcePair, pairs: SourcePairs) -> list[RenderGap]:
-    """Return the gaps that the change adds. A fault that only moves to this source isn't new."""
-    gaps = list_own_gaps(pair.after, pair.before)
-    if not any(gap.check for gap in gaps):
-        return gaps
+def list_new_problems(pair: SourcePair, pairs: SourcePairs) -> list[RenderProblem]:
+    """Return the problems that the change adds. One that only moves to this source isn't new."""
+    problems = list_own_problems(pair.after, pair.before)
+    if not any(problem.check for problem in problems):
+        return problems
     known = set[object]()
     for render in pairs.current:
-        known.update(gap.identity for gap in render.gaps if gap.check)
-    return [gap for gap in gaps if gap.identity not in known]
+        known.update(problem.identity for problem in render.problems if problem.check)
+    return [problem for problem in problems if problem.identity not in known]
 
 
 def is_repaired(pair: SourcePair) -> bool:
@@ -56,12 +56,12 @@ def is_repaired(pair: SourcePair) -> bool:
     if pair.after is None or pair.after.lacks_objects:
         return False
     has_failed = False
-    for gap in list_own_gaps(pair.before, pair.after):
-        if gap.has_placeholder:
+    for problem in list_own_problems(pair.before, pair.after):
+        if problem.has_placeholder:
             continue
-        if gap.is_failure:
+        if problem.is_failure:
             has_failed = True
-        elif gap.lacks_objects:
+        elif problem.lacks_objects:
             return False  # only Foretell can't render these objects, so they may be deployed
     return has_failed
 
@@ -95,13 +95,13 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     toggled: list[tuple[RenderedObject, RenderedObject]] = []
     for pair in pairs.affected:
         title = pair.source.title
-        new_gaps = list_new_gaps(pair, pairs)
-        if any(gap.lacks_objects or gap.check for gap in new_gaps):
+        new_problems = list_new_problems(pair, pairs)
+        if any(problem.lacks_objects or problem.check for problem in new_problems):
             incomplete_after.add(title)
-        if any(gap.check for gap in new_gaps):
+        if any(problem.check for problem in new_problems):
             refused.add(title)
-        old_gaps = [] if is_repaired(pair) else list_own_gaps(pair.before, pair.after)
-        if any(gap.lacks_objects for gap in old_gaps):
+        old_problems = [] if is_repaired(pair) else list_own_problems(pair.before, pair.after)
+        if any(problem.lacks_objects for problem in old_problems):
             incomplete_before.add(title)
         generators.update((title, name) for name in _find_replaced_generators(pair))
         toggled += list_toggled_namespaces(pair)
@@ -150,8 +150,11 @@ def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
     if not (pair.before and pair.after):
         return
     for render, other in ((pair.before, pair.after), (pair.after, pair.before)):
-        plugins = {gap.plugin_digest for gap in render.gaps}
-        if any(gap.plugin_digest and gap.plugin_digest not in plugins for gap in other.gaps):
+        plugins = {problem.plugin_digest for problem in render.problems}
+        if any(
+            problem.plugin_digest and problem.plugin_digest not in plugins
+            for problem in other.problems
+        ):
             yield from Counter(render.generators) - Counter(other.generators)
 
 

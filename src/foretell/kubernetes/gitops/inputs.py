@@ -10,7 +10,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
-from foretell.kubernetes.sources.specs import GitPath, RenderGap, Variables
+from foretell.kubernetes.sources.specs import GitPath, RenderProblem, Variables
 
 _DEPLOYABLE_FILE = re.compile(
     r"(?!\.|docs?/).*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini|(?:j|lib)sonnet)"
@@ -22,7 +22,7 @@ async def find_source_inputs(
 ) -> Inputs:
     """Return the inputs of a source. Its owner may refer to the `candidates`."""
     spec = source.spec
-    if isinstance(spec, RenderGap):
+    if isinstance(spec, RenderProblem):
         if not (source.owner and source.has_manifest):
             return source.inputs
         inputs = await find_owner_inputs(inspector, source.owner, candidates)

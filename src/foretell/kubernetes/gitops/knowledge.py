@@ -75,7 +75,7 @@ class Knowledge:
 
 def asks_for_apis(render: Render) -> bool:
     """Return whether a chart reads the cluster's APIs, also if it then fails."""
-    has_failed = any(gap.lacks_apis for gap in render.gaps)
+    has_failed = any(problem.lacks_apis for problem in render.problems)
     return has_failed or any("APIs" in chart.cluster_reads for chart in render.charts)
 
 
@@ -93,7 +93,11 @@ def _list_differences(
 def _may_ask_for_any(renders: Sequence[Render], apis: set[str]) -> bool:
     """Return whether one of these APIs can change a render. It's unknown what a failed one asks."""
     for render in renders:
-        if any(gap.reason is not Reason.NOT_FETCHED for gap in render.gaps if gap.lacks_objects):
+        if any(
+            problem.reason is not Reason.NOT_FETCHED
+            for problem in render.problems
+            if problem.lacks_objects
+        ):
             return True
         for chart in render.charts:
             if chart.asked_apis is None or not apis.isdisjoint(chart.asked_apis):
@@ -141,7 +145,7 @@ def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
 
 
 def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
-    values = (gap.missing_value for gap in render.gaps if gap.missing_value)
+    values = (problem.missing_value for problem in render.problems if problem.missing_value)
     return {value.path for value in values if value.origin is ValueOrigin.CI}
 
 
@@ -192,4 +196,4 @@ async def _read_other_secrets(context: RenderContext, path: str) -> list[ArgoClu
     except (AgentRejected, InvalidRequest):
         return unreadable  # the target that deploys the path reports the error
     clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, read.objects)))
-    return clusters + unreadable if output.gaps else clusters
+    return clusters + unreadable if output.problems else clusters

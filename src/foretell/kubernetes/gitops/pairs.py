@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import RemoteVersion
 
@@ -24,7 +24,7 @@ OwnerKey = tuple[str, str]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ObjectSource:
-    """What one owner deploys, or what the config names. `spec` is a gap if that can't be read.
+    """What one deployer or the config deploys. `spec` is a render problem if that's unreadable.
 
     `rules` say how the objects are deployed. They're None for a step of a deployment that has no
     objects, such as a helmfile's hook. `references` are as in `OwnerReading`.
@@ -34,7 +34,7 @@ class ObjectSource:
     """
 
     owner: RenderedObject | None
-    spec: DeploySpec | RenderGap
+    spec: DeploySpec | RenderProblem
     rules: ReleaseObjects | None
     references: Sequence[FluxReference] = ()
     inputs: Inputs = field(default_factory=Inputs)
@@ -91,7 +91,7 @@ class Render:
     objects: Sequence[RenderedObject] = ()
     second_render: Sequence[RenderedObject] = ()
     variants: Sequence[RenderedObject] = ()
-    gaps: tuple[RenderGap, ...] = ()
+    problems: tuple[RenderProblem, ...] = ()
     notes: tuple[Diagnostic, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     charts: tuple[ChartVersion, ...] = ()
@@ -105,9 +105,9 @@ class Render:
     def lacks_objects(self) -> bool:
         """Whether some of its objects can't be rendered."""
         spec = self.source.spec
-        if isinstance(spec, RenderGap) and spec.lacks_objects:
+        if isinstance(spec, RenderProblem) and spec.lacks_objects:
             return True
-        return any(gap.lacks_objects for gap in self.gaps)
+        return any(problem.lacks_objects for problem in self.problems)
 
     def measure_bytes(self) -> int:
         """Return the size of the larger render."""
@@ -148,9 +148,9 @@ class SourcePair:
         return [render for render in (self.before, self.after) if render]
 
     @property
-    def gaps(self) -> list[RenderGap]:
-        """The gaps of both sides."""
-        return [gap for render in self.renders for gap in render.gaps]
+    def problems(self) -> list[RenderProblem]:
+        """The render problems of both sides."""
+        return [problem for render in self.renders for problem in render.problems]
 
     @property
     def source(self) -> ObjectSource:

@@ -27,7 +27,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     FluxCheck,
-    RenderGap,
+    RenderProblem,
     UndeclaredField,
     find_placeholders,
 )
@@ -83,7 +83,7 @@ _RULE_READERS = {
 class OwnerReading:
     """`references` are the objects that the owner names, if some of them couldn't be read."""
 
-    spec: DeploySpec | RenderGap
+    spec: DeploySpec | RenderProblem
     release: ReleaseObjects
     references: Sequence[FluxReference] = ()
 
@@ -114,8 +114,8 @@ def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> Own
             release = _RULE_READERS[owner.kind](owner, objects)
         spec = SPEC_READERS[owner.group, owner.kind](owner, objects)
     except ForetellError as error:
-        gap = make_gap(owner, error, may_fail=bool(own))
-        return OwnerReading(gap, release, list_references(owner, objects))
+        problem = make_problem(owner, error, may_fail=bool(own))
+        return OwnerReading(problem, release, list_references(owner, objects))
     if own:
         used = find_placeholders(own, encode((spec.sources, spec.namespace, spec.metadata)))
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
@@ -124,19 +124,21 @@ def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> Own
     return OwnerReading(spec, release, references)
 
 
-def make_gap(owner: RenderedObject | None, error: ForetellError, *, may_fail: bool) -> RenderGap:
+def make_problem(
+    owner: RenderedObject | None, error: ForetellError, *, may_fail: bool
+) -> RenderProblem:
     """Record why the sources of an owner couldn't be rendered. `may_fail` is as in DeploySpec."""
     if isinstance(error, NotRenderable):
-        return RenderGap.from_error(error)
+        return RenderProblem.from_error(error)
     if isinstance(error, UndeclaredField):
-        return RenderGap(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
+        return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
     may_be_generated = owner is None and isinstance(error, MissingPath) and error.is_ignored
     may_succeed = may_fail or may_have_variables or may_be_generated
     lacks_apis = isinstance(error, ChartError) and error.lacks_apis
-    return RenderGap(
+    return RenderProblem(
         str(error),
         Reason.OLD_ERROR,
         answer=APIS_ANSWER if lacks_apis else "",

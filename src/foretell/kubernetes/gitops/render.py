@@ -13,7 +13,7 @@ from foretell.errors import (
     NotRenderable,
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
-from foretell.kubernetes.gitops.readers import make_gap
+from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
 from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
@@ -22,7 +22,7 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Folder,
     Release,
-    RenderGap,
+    RenderProblem,
     SourceSpec,
     find_placeholders,
 )
@@ -47,19 +47,19 @@ async def run_batches(
 
 
 async def render_source(context: RenderContext, source: ObjectSource) -> Render:
-    """Return the objects of a source, and a gap for each of its errors.
+    """Return the objects of a source, and a render problem for each of its errors.
 
     Raises AgentUnavailable and MachineFailure, which aren't about the source.
     """
     spec = source.spec
-    if isinstance(spec, RenderGap):
-        return Render(source, gaps=(spec,))
+    if isinstance(spec, RenderProblem):
+        return Render(source, problems=(spec,))
     try:
         return await _render_spec(context, source, spec)
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
-        return Render(source, gaps=(make_gap(source.owner, error, may_fail=spec.may_fail),))
+        return Render(source, problems=(make_problem(source.owner, error, may_fail=spec.may_fail),))
 
 
 async def _render_spec(context: RenderContext, source: ObjectSource, spec: DeploySpec) -> Render:
@@ -67,7 +67,7 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
     render = Render(
         source,
-        gaps=spec.gaps,
+        problems=spec.problems,
         notes=(*source.notes, *(Diagnostic(Reason.REMARK, text) for text in spec.notes)),
         values=(spec.variables.values,) if spec.variables else (),
     )
@@ -90,7 +90,7 @@ async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -
     try:
         return await replace(context, cluster_apis=apis).render(part)
     except NotRenderable as error:
-        return RenderResult(gaps=(RenderGap.from_error(error),))
+        return RenderResult(problems=(RenderProblem.from_error(error),))
 
 
 async def add_output(
@@ -120,7 +120,11 @@ async def add_output(
         objects=objects,
         second_render=objects if second_render == objects else second_render,
         variants=(*render.variants, *variants),
-        gaps=(*render.gaps, *dict.fromkeys((*first.refusals, *second.refusals)), *output.gaps),
+        problems=(
+            *render.problems,
+            *dict.fromkeys((*first.refusals, *second.refusals)),
+            *output.problems,
+        ),
         notes=(*render.notes, *output.notes),
         values=(*render.values, *output.values),
         charts=(*render.charts, *output.charts),

@@ -26,7 +26,7 @@ from foretell.kubernetes.sources.remotes import (
     parse_source_url,
 )
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RenderProblem
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
 from foretell.text.nested import get_field
@@ -51,7 +51,7 @@ class Node:
 
     @property
     def rank(self) -> int:
-        if isinstance(self.source.spec, RenderGap):
+        if isinstance(self.source.spec, RenderProblem):
             return UNREADABLE
         return LACKS_REFERENCES if self.source.spec.lacks_references else COMPLETE
 

@@ -17,7 +17,7 @@ from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Vocabulary, read_input
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderGap, ResourceSet
+from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderProblem, ResourceSet
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames
 from foretell.system.reads import Reads
@@ -167,7 +167,7 @@ def _may_provide(source: Vocabulary, reference: FluxReference) -> bool:
 
 def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
     """Yield the variables and the inline Helm values of a source."""
-    if isinstance(source.spec, RenderGap):
+    if isinstance(source.spec, RenderProblem):
         return
     if source.spec.variables:
         yield source.spec.variables.values

@@ -12,11 +12,17 @@ from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.references import list_paths as list_flux_paths
 from foretell.kubernetes.gitops.applications import Row
-from foretell.kubernetes.gitops.incomparable import list_own_gaps
+from foretell.kubernetes.gitops.incomparable import list_own_problems
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
-from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release, RenderGap
+from foretell.kubernetes.sources.specs import (
+    ArgoSource,
+    DeploySpec,
+    GitPath,
+    Release,
+    RenderProblem,
+)
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.result import SourceUse
 from foretell.system.reads import Changes
@@ -49,8 +55,10 @@ def list_uses(
             continue
         owner = mask(pair.source.title)
         diagnostic = None
-        if gap := _find_blocking_gap(pair):
-            diagnostic = Diagnostic(gap.reason, mask(gap.message), owner, answer=mask(gap.answer))
+        if problem := _find_blocking_problem(pair):
+            diagnostic = Diagnostic(
+                problem.reason, mask(problem.message), owner, answer=mask(problem.answer)
+            )
 
         locations, namespace = _locate(pair.source)
         missing_source = _find_missing_source(pairs, pair.source)
@@ -88,8 +96,10 @@ def lacks_only_owners(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
     """Return whether a row is unknown only because owners can't be followed, on either side."""
     blocked = set()
     for pair in row.pairs:
-        differs = list_own_gaps(pair.before, pair.after) or list_own_gaps(pair.after, pair.before)
-        if _find_blocking_gap(pair) and not (pair.before and pair.after and differs):
+        differs = list_own_problems(pair.before, pair.after) or list_own_problems(
+            pair.after, pair.before
+        )
+        if _find_blocking_problem(pair) and not (pair.before and pair.after and differs):
             blocked.add(pair.source.title)
     others = (diagnostic for diagnostic in diagnostics if diagnostic.subject not in blocked)
     return is_unknown(diagnostics) and not is_unknown(others)
@@ -103,17 +113,20 @@ def _passes_values(source: ObjectSource) -> bool:
     return any(field.get(key) for field in fields for key in _VALUE_KEYS)
 
 
-def _find_blocking_gap(pair: SourcePair) -> RenderGap | None:
+def _find_blocking_problem(pair: SourcePair) -> RenderProblem | None:
     """Return why an owner can't be followed. One whose source is invalid has been followed."""
     owner = pair.source.owner
-    gaps = [gap for gap in pair.gaps if gap.lacks_objects]
-    if owner is None or not gaps or pair.source.rules is None:
+    problems = [problem for problem in pair.problems if problem.lacks_objects]
+    if owner is None or not problems or pair.source.rules is None:
         return None
     is_generator = owner.kind.endswith("Set")
     if list_objects(pair.renders) and not is_generator:
         return None
-    own_gaps = (*list_own_gaps(pair.before, pair.after), *list_own_gaps(pair.after, pair.before))
-    return None if any(gap.is_error for gap in own_gaps) else gaps[-1]
+    own_problems = (
+        *list_own_problems(pair.before, pair.after),
+        *list_own_problems(pair.after, pair.before),
+    )
+    return None if any(problem.is_error for problem in own_problems) else problems[-1]
 
 
 def list_git_sources(source: ObjectSource) -> set[tuple[str, str]]:

@@ -58,7 +58,7 @@ from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
-from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.reasons import Reason
@@ -78,7 +78,7 @@ MAX_REMOTE_NEIGHBORS = 10
 _PROJECT_TOPIC = Topic(("AppProject",))
 _CRD_TOPIC = Topic(("CustomResourceDefinition", "openAPIV3Schema"))
 _OPERATOR_WORDS = ("operator", "controller", "installCRDs")
-_UNSETTLED = RenderGap(
+_UNSETTLED = RenderProblem(
     "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
 )
 
@@ -101,7 +101,7 @@ async def walk_sources(
 
     The walk is repeated until it learns nothing new. The renders of its sources are cached.
     Raises AgentUnavailable from any source, and AgentRejected if a side is too large. All other
-    errors become gaps.
+    errors become render problems.
     """
     contexts = [start.context for start in (current, proposed) if start]
     knowledge = Knowledge.from_configs(contexts)
@@ -121,20 +121,25 @@ async def walk_sources(
             for render in pairs.renders:
                 earlier_values += render.values
         knowledge = learned
-    return _extend_root(pairs, values=earlier_values, gaps=[_UNSETTLED]), contexts
+    return _extend_root(pairs, values=earlier_values, problems=[_UNSETTLED]), contexts
 
 
 def _extend_root(
-    pairs: SourcePairs, *, values: Sequence[Mapping[str, Any]], gaps: Sequence[RenderGap] = ()
+    pairs: SourcePairs,
+    *,
+    values: Sequence[Mapping[str, Any]],
+    problems: Sequence[RenderProblem] = (),
 ) -> SourcePairs:
-    """Add values to mask and gaps to the last side of the first source."""
-    if not (values or gaps):
+    """Add values to mask and render problems to the last side of the first source."""
+    if not (values or problems):
         return pairs
     root, *others = pairs.pairs
     render = root.renders[-1]
-    render = replace(render, values=(*render.values, *values), gaps=(*render.gaps, *gaps))
+    render = replace(
+        render, values=(*render.values, *values), problems=(*render.problems, *problems)
+    )
     root = replace(root, after=render) if root.after else replace(root, before=render)
-    if gaps:
+    if problems:
         root = replace(root, is_affected=True)
     return replace(pairs, pairs=[root, *others])
 
@@ -170,7 +175,7 @@ class _Entry:
     key: str
     inputs: Inputs
     extra_values: Sequence[Mapping[str, Any]] = field(default=(), repr=False)
-    extra_gaps: Sequence[RenderGap] = ()
+    extra_problems: Sequence[RenderProblem] = ()
     deployed_directories: Sequence[str] | None = None
     """Set if its remote chart may deploy this repository, as in `find_deploying_charts`."""
 
@@ -179,10 +184,13 @@ class _Entry:
         return self.node.source
 
     def finish(self) -> Render:
-        """Return its render, with the values to mask and the gaps that the walk has added."""
+        """Return its render, with the values to mask and the problems that the walk has added."""
         render = self.node.finish()
-        values, gaps = (*render.values, *self.extra_values), (*render.gaps, *self.extra_gaps)
-        return replace(render, values=values, gaps=gaps)
+        values, problems = (
+            (*render.values, *self.extra_values),
+            (*render.problems, *self.extra_problems),
+        )
+        return replace(render, values=values, problems=problems)
 
     def describe(self, parent: Inputs) -> str:
         """Name the source for the log. A name may be a secret, unless a path has it too."""
@@ -260,7 +268,7 @@ class _Walk:
                 continue
             if await self._define_own_repositories():
                 continue
-            # The last owners can't be read, and become gaps.
+            # The last owners can't be read, and become render problems.
             if not await self._visit(UNREADABLE):
                 return
 
@@ -635,7 +643,7 @@ class _Walk:
         if not (self._finder and self._affected):
             return self._make_pairs()
         await self._add_skipped_values(self._finder)
-        self._add_gaps_of_old_specs(self._finder.changes)
+        self._add_problems_of_old_specs(self._finder.changes)
         pairs = self._make_pairs()
 
         generators = await self._find_secret_generators(self._finder)
@@ -654,22 +662,22 @@ class _Walk:
         )
 
     async def _find_secret_generators(self, finder: InputFinder) -> set[tuple[str, str]]:
-        """Return the affected sources with a gap whose files may be the values of a Secret."""
+        """Return the affected sources with a problem whose files may hold a Secret's values."""
         affected = [entry for entry in self._entries if entry.key in self._affected]
-        with_gaps = {entry.source.key for entry in affected if entry.node.finish().gaps}
+        with_problems = {entry.source.key for entry in affected if entry.node.finish().problems}
         sources = set[tuple[str, str]]()
         for side in self._sides:
             entries = {}
             for entry in affected:
-                if entry.side is side and entry.source.key in with_gaps:
+                if entry.side is side and entry.source.key in with_problems:
                     entries[entry.key] = entry
             inputs = {key: entry.inputs for key, entry in entries.items()}
             keys = await finder.select(side.context.root, inputs, may_generate_secrets)
             sources.update(entries[key].source.key for key in keys)
         return sources
 
-    def _add_gaps_of_old_specs(self, changes: Changes) -> None:
-        """Add a gap for each new or edited file that only an owner's old spec would read.
+    def _add_problems_of_old_specs(self, changes: Changes) -> None:
+        """Add a problem for each new or edited file that only an owner's old spec would read.
 
         The cluster may keep that spec, for a while or for good, and then deploys the file. That
         matters if a mandatory rule has to judge the file.
@@ -688,7 +696,7 @@ class _Walk:
             if entry.side is self._proposed:
                 unread -= entry.inputs.paths
         for entry in old_specs:
-            entry.extra_gaps = list(_list_reachable_files(entry.inputs, unread))
+            entry.extra_problems = list(_list_reachable_files(entry.inputs, unread))
 
     async def _add_skipped_values(self, finder: InputFinder) -> None:
         """Add the values and files of the skipped sources, so that their secrets are masked."""
@@ -712,13 +720,23 @@ def _require_same_omissions(pair: SourcePair) -> SourcePair:
     """Discard a render that lacks other values than the other side. Its diff would be invented."""
     if not (pair.before and pair.after):
         return pair
-    old, new = ({gap for gap in render.gaps if gap.omits_values} for render in pair.renders)
+    old, new = (
+        {problem for problem in render.problems if problem.omits_values} for render in pair.renders
+    )
     if old == new:
         return pair
 
     def discard(render: Render) -> Render:
-        gaps = [RenderGap(gap.message, gap.reason) for gap in render.gaps if gap.omits_values]
-        return Render(render.source, gaps=tuple(gaps), values=render.values) if gaps else render
+        problems = [
+            RenderProblem(problem.message, problem.reason)
+            for problem in render.problems
+            if problem.omits_values
+        ]
+        return (
+            Render(render.source, problems=tuple(problems), values=render.values)
+            if problems
+            else render
+        )
 
     return replace(pair, before=discard(pair.before), after=discard(pair.after))
 
@@ -728,8 +746,8 @@ def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
     owner = render.source.owner
     if owner and owner.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
         yield owner
-    for gap in render.gaps:
-        for value in gap.hidden_owners:
+    for problem in render.problems:
+        for value in problem.hidden_owners:
             group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
             namespace = str(get_field(value, "metadata", "namespace") or "")
             hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
@@ -761,14 +779,14 @@ def _add_files(pair: SourcePair, inputs: Sequence[Inputs], changes: Changes) -> 
     return replace(pair, changed_files=frozenset(changed), excluded_files=frozenset(excluded))
 
 
-def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[RenderGap]:
-    """Yield a gap for each of the files that a source with these inputs would deploy."""
+def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[RenderProblem]:
+    """Yield a render problem for each of the files that a source with these inputs would deploy."""
     for path in sorted(files):
         is_manifest = path.endswith((".yaml", ".yml", ".json", ".jsonnet"))
         is_searched = any(folder and folder in inputs.searched for folder in list_parents(path))
         if (is_manifest and is_searched) or path in inputs.paths:
             message = f"its old spec can still deploy {path}. Change that file separately"
-            yield RenderGap(message, Reason.TIMING, lacks_objects=False)
+            yield RenderProblem(message, Reason.TIMING, lacks_objects=False)
 
 
 def _find_changed_objects(

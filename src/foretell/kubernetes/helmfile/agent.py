@@ -32,19 +32,19 @@ from foretell.kubernetes.helmfile.releases import (
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, RenderGap
+from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes, Reads
 from foretell.text.wording import join_names
 
-_NEW_USE = RenderGap(
+_NEW_USE = RenderProblem(
     "it has a new use of a variable, a secret or `tpl`, whose value rules can't see",
     Reason.NEW_USE,
     lacks_objects=False,
 )
-_NO_RELEASE = RenderGap(
+_NO_RELEASE = RenderProblem(
     "helmfile finds no release in this environment: check `environment`", Reason.MISSING_SETTING
 )
 
@@ -228,7 +228,7 @@ class _SourceMaker:
         inputs = Inputs()
         if self.finder:
             inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
-        return ObjectSource(owner, part.gap, rules=None, inputs=inputs)
+        return ObjectSource(owner, part.problem, rules=None, inputs=inputs)
 
     def _list_notes(self) -> tuple[Diagnostic, ...]:
         needs = join_names(sorted(self.releases.needs), limit=6)

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
-from foretell.kubernetes.gitops.readers import make_gap
+from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.helmfile.cli import Build
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
@@ -31,7 +31,7 @@ from foretell.kubernetes.sources.specs import (
     GitPath,
     Release,
     RemoteChart,
-    RenderGap,
+    RenderProblem,
 )
 from foretell.model.digest import digest
 from foretell.reasons import Reason
@@ -95,10 +95,10 @@ _NOT_SHOWN = (
 class UnknownPart:
     """Something that a plan can't evaluate, such as a hook. It may read the files in `paths`.
 
-    The gap's fingerprint covers its settings.
+    The render problem's fingerprint covers its settings.
     """
 
-    gap: RenderGap
+    problem: RenderProblem
     paths: tuple[str, ...] = ()
 
 
@@ -144,7 +144,7 @@ class ReleaseSet:
     unknown_parts: Sequence[UnknownPart] = ()
     opened: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
-    failure: RenderGap | None = None
+    failure: RenderProblem | None = None
     uses: frozenset[str] = field(default=frozenset(), repr=False)
     """As `EditedFile.uses`, of all files."""
     is_version_0: bool = False
@@ -154,8 +154,8 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     """Return the releases of the helmfile at `path`. `namespace` is the default namespace."""
     folder = path if (root / path).is_dir() else posixpath.dirname(path)
     if build.failure:
-        gap = RenderGap(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
-        return ReleaseSet(opened=build.opened, failure=gap)
+        problem = RenderProblem(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
+        return ReleaseSet(opened=build.opened, failure=problem)
     reads = Reads(root.resolve())
     reader = RepositoryReader(reads.root, reads=reads)
     # `helm repo add` is global, so a state can use the repositories of another.
@@ -198,8 +198,8 @@ def _make_part(
     message: str, reason: Reason, settings: object = "", paths: tuple[str, ...] = ()
 ) -> UnknownPart:
     fingerprint = digest("settings", encode(settings))
-    gap = RenderGap(message, reason, lacks_objects=False, fingerprint=fingerprint)
-    return UnknownPart(gap, paths)
+    problem = RenderProblem(message, reason, lacks_objects=False, fingerprint=fingerprint)
+    return UnknownPart(problem, paths)
 
 
 def _read_deployer(fields: Fields) -> Deployer:
@@ -292,15 +292,15 @@ class _Translator:
             spec = DeploySpec((source,), namespace, may_fail=may_fail)
         except (AgentRejected, InvalidRequest) as error:
             named = fields.pick("chart", "postRenderer", *_OPTION_FIELDS, *_PATH_FIELDS)
-            gap = make_gap(None, error, may_fail=bool(unreadable) and self.has_placeholders)
-            gap = replace(
-                gap,
+            problem = make_problem(None, error, may_fail=bool(unreadable) and self.has_placeholders)
+            problem = replace(
+                problem,
                 fingerprint=digest(
                     "settings", encode([named, inputs, unreadable and unreadable.digest])
                 ),
             )
             spec = UnknownPart(
-                gap, (*self._find_paths(named), *(unreadable.files if unreadable else ()))
+                problem, (*self._find_paths(named), *(unreadable.files if unreadable else ()))
             )
         return replace(release, spec=spec, inputs=inputs, unknown_parts=tuple(parts))
 

@@ -90,13 +90,15 @@ def _write_files(folder: Path, build: KustomizeBuild) -> None:
 
 
 def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
-    """Return the objects, and a gap for each one whose YAML isn't plain."""
+    """Return the objects, and a render problem for each one whose YAML isn't plain."""
     text = output.decode("utf-8", "replace")
     try:
         return RenderResult(_parse_output(text, build))
     except AmbiguousYaml:
         plain = split_off_odd_documents(text, "the output of kustomize")
-        return RenderResult(_parse_output(plain.text, build), gaps=plain.gaps, values=plain.values)
+        return RenderResult(
+            _parse_output(plain.text, build), problems=plain.problems, values=plain.values
+        )
 
 
 def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:

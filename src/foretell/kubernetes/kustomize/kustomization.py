@@ -31,8 +31,8 @@ from foretell.kubernetes.sources.specs import (
     Release,
     RemoteChart,
     RemoteFile,
-    RenderGap,
-    make_placeholder_gap,
+    RenderProblem,
+    make_placeholder_problem,
 )
 from foretell.model.digest import digest
 from foretell.reasons import Reason
@@ -77,7 +77,7 @@ class KustomizeBuild:
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     charts: dict[str, Release] = field(default_factory=dict)
     folders: list[str] = field(default_factory=list)
-    gaps: list[RenderGap] = field(default_factory=list)
+    problems: list[RenderProblem] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
     name_affixes: list[str] = field(default_factory=list)
     chart_namespaces: dict[str, ChartNamespaces] = field(default_factory=dict)
@@ -90,7 +90,7 @@ class KustomizeBuild:
     owner_patches: OwnerPatches | None = None
 
 
-FetchedRemotes = Mapping[Remote, Path | bytes | RenderGap]
+FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
 """The checkout of each remote base and the content of each remote file, or why it's missing."""
 
 
@@ -129,10 +129,10 @@ def prepare_folder(
     else:
         resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
         if (documents := _read_without_kustomize(reader, folder, resources)) is not None:
-            return RenderResult(documents, gaps=tuple(reader.gaps))
+            return RenderResult(documents, problems=tuple(reader.problems))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
-    build = KustomizeBuild(gaps=reader.gaps)
+    build = KustomizeBuild(problems=reader.problems)
     kustomization = apply_overrides(kustomization, folder, reader, path)
     _reject_empty(kustomization, reader, path)
     try:
@@ -184,7 +184,8 @@ def _copy_outermost(
 ) -> None:
     """Copy the outermost kustomization, and add Foretell's options to its `buildMetadata`.
 
-    Record a gap if its own `buildMetadata` asks for annotations whose paths can't be restored.
+    Record a render problem if its own `buildMetadata` asks for annotations whose paths can't be
+    restored.
     """
     options = kustomization.get_strs("buildMetadata")
     metadata = {"buildMetadata": sorted({*own_options, *options})}
@@ -192,7 +193,7 @@ def _copy_outermost(
     build.annotations = [option for option in options if option.endswith("Annotations")]
     if build.annotations and (build.charts or build.files.keys() - build.origins.keys()):
         reason = f"{build.annotations[0]} isn't supported with charts, plug-ins or remote files"
-        build.gaps.append(RenderGap(f"{kustomization.prefix}buildMetadata {reason}"))
+        build.problems.append(RenderProblem(f"{kustomization.prefix}buildMetadata {reason}"))
         build.annotations = []
 
 
@@ -344,12 +345,12 @@ class _KustomizationCopier:
         if path.exists():
             return self.copy_file(reference)
         name = self._reader.relative_path(path)
-        gap = make_placeholder_gap(
+        problem = make_placeholder_problem(
             f"{name} doesn't exist: check the path",
             f"the file {name}",
             is_ignored=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
         )
-        self._build.gaps.append(replace(gap, file=name))
+        self._build.problems.append(replace(problem, file=name))
         return self._add_file(f"missing/{name}", b"")
 
     def copy_patch(self, entry: str) -> str:
@@ -393,7 +394,7 @@ class _KustomizationCopier:
     def copy_resource(self, reference: str) -> str:
         """Copy a file or a base, and return its new path.
 
-        If it couldn't be fetched, record a gap and return "".
+        If it couldn't be fetched, record a render problem and return "".
         """
         remote = parse_remote(reference)
         # A reference that looks like a remote may also be the path of a local file. Kustomize then
@@ -401,8 +402,8 @@ class _KustomizationCopier:
         may_be_file = remote and not reference.lower().startswith(("http://", "https://"))
         if may_be_file and self._reader.find(f"{self._path}/{reference}").is_file():
             return self.copy_file(f"./{reference}")
-        if remote and isinstance(gap := self._fetched.get(remote), RenderGap):
-            self._build.gaps.append(gap)
+        if remote and isinstance(problem := self._fetched.get(remote), RenderProblem):
+            self._build.problems.append(problem)
             return ""
         is_folder = (
             isinstance(remote, GitPath) if remote else self._resolve_local(reference).is_dir()
@@ -412,12 +413,12 @@ class _KustomizationCopier:
     def _get_fetched_remote(self, remote: Remote) -> Path | bytes:
         if remote not in self._fetched:
             raise _NeedsFetch(remote)
-        if isinstance(content := self._fetched[remote], RenderGap):
+        if isinstance(content := self._fetched[remote], RenderProblem):
             raise NotRenderable(content.message, content.reason)
         return content
 
     def copy_generator(self, entry: str) -> str:
-        """Copy a generator plug-in. If it isn't built in, record a gap and return ""."""
+        """Copy a generator plug-in. If it isn't built in, record a render problem and return ""."""
         try:
             return self._replace_ksops(entry) or self.copy_plugin(entry)
         except NotRenderable as error:
@@ -425,10 +426,10 @@ class _KustomizationCopier:
             is_local_path = not (_is_inline(entry) or parse_remote(entry))
             if is_local_path and (path := self._resolve_local(entry)).is_file():
                 config = self._reader.read(path)
-            gap = RenderGap(
+            problem = RenderProblem(
                 error.message, error.diagnostic_reason, plugin_digest=digest("plugin", config)
             )
-            self._build.gaps.append(gap)
+            self._build.problems.append(problem)
             self._reader.record_possible_inputs(self._folder)
             return ""
 

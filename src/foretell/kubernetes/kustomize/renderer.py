@@ -20,7 +20,7 @@ from foretell.kubernetes.sources.rendering import (
     add_ignore_files,
     check_render_size,
 )
-from foretell.kubernetes.sources.specs import Folder, GapScope, Release, RenderGap
+from foretell.kubernetes.sources.specs import Folder, ProblemScope, Release, RenderProblem
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
@@ -56,7 +56,7 @@ class FolderRenderer(Renderer[Folder]):
 
     async def render(self, context: RenderContext, source: Folder) -> RenderResult:
         root = await context.check_out(source.location)
-        fetched: dict[Remote, Path | bytes | RenderGap] = {}
+        fetched: dict[Remote, Path | bytes | RenderProblem] = {}
         while len(fetched) <= MAX_REMOTES:
             match await context.tools.isolation.run(
                 prepare_folder, root, source, fetched, tracks_origins=context.tracks_origins
@@ -78,7 +78,9 @@ def _add_folder(
     `remotes` says for each remote base or file whether it's in this checkout. If one is missing
     there, return it.
     """
-    fetched = {remote: reads.root if is_local else RenderGap("") for remote, is_local in remotes}
+    fetched = {
+        remote: reads.root if is_local else RenderProblem("") for remote, is_local in remotes
+    }
     try:
         match prepare_folder(reads.root, folder, fetched, reads):
             case RenderResult():
@@ -99,7 +101,8 @@ def _add_folder(
 async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResult:
     """Render the charts of a build, then run kustomize.
 
-    If kustomize fails and the build has gaps, return only the gaps instead of raising.
+    If kustomize fails and the build has render problems, return only the render problems instead of
+    raising.
     """
     charts: dict[str, RenderResult] = {}
     size_bytes = 0
@@ -109,11 +112,14 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         try:
             charts[file] = await context.render(release)
         except NotRenderable as error:
-            charts[file] = RenderResult(gaps=(RenderGap.from_error(error),))
+            charts[file] = RenderResult(problems=(RenderProblem.from_error(error),))
         size_bytes += sum(len(document.text) for document in charts[file].documents)
         check_render_size(size_bytes)
-    all_gaps = (*build.gaps, *(gap for chart in charts.values() for gap in chart.gaps))
-    gaps = tuple(_widen_scope(gap, build) for gap in all_gaps)
+    all_problems = (
+        *build.problems,
+        *(problem for chart in charts.values() for problem in chart.problems),
+    )
+    problems = tuple(_widen_scope(problem, build) for problem in all_problems)
     first_docs = {file: chart.documents for file, chart in charts.items()}
     second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
     try:
@@ -122,17 +128,21 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         if second_docs != first_docs:
             second_render = (await _run_kustomize(context, build, second_docs)).documents
     except RendererError:
-        if not (gaps := tuple(gap for gap in gaps if not (gap.check or gap.has_placeholder))):
+        if not (
+            problems := tuple(
+                problem for problem in problems if not (problem.check or problem.has_placeholder)
+            )
+        ):
             raise
         # The cause may be a patch for an object that couldn't be rendered.
-        message = f"{gaps[0].message}. The kustomization doesn't build without it"
-        first = replace(gaps[0], message=message, scope=GapScope.SOURCE)
-        return RenderResult(gaps=(first, *gaps[1:]))
+        message = f"{problems[0].message}. The kustomization doesn't build without it"
+        first = replace(problems[0], message=message, scope=ProblemScope.SOURCE)
+        return RenderResult(problems=(first, *problems[1:]))
     values = (*(values for chart in charts.values() for values in chart.values), *output.values)
     return RenderResult(
         output.documents,
         second_render,
-        (*gaps, *output.gaps),
+        (*problems, *output.problems),
         values,
         tuple(build.generators),
         tuple(build.name_affixes),
@@ -141,17 +151,17 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     )
 
 
-def _widen_scope(gap: RenderGap, build: KustomizeBuild) -> RenderGap:
-    """Return a gap with the scope that its objects have once they go through the build."""
-    if gap.has_placeholder or gap.is_error:
-        return gap
+def _widen_scope(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
+    """Return a problem with the scope that its objects have once they go through the build."""
+    if problem.has_placeholder or problem.is_error:
+        return problem
     if build.copies_fields:
-        return replace(gap, scope=GapScope.SOURCE)
-    if gap.scope is GapScope.FINGERPRINT and not build.origins:
+        return replace(problem, scope=ProblemScope.SOURCE)
+    if problem.scope is ProblemScope.FINGERPRINT and not build.origins:
         # A post-renderer has no files but its patches.
         patches = [content.decode() for content in build.files.values()]
-        return replace(gap, fingerprint=digest("patched", gap.fingerprint, patches))
-    return replace(gap, scope=GapScope.BUILD) if gap.lacks_objects else gap
+        return replace(problem, fingerprint=digest("patched", problem.fingerprint, patches))
+    return replace(problem, scope=ProblemScope.BUILD) if problem.lacks_objects else problem
 
 
 async def _run_kustomize(
@@ -189,6 +199,6 @@ def _find_unpatched_output(
     output: RenderResult | None = cache.find(
         _make_key(build, {**files, ROOT_FILE: patches.unpatched})
     )
-    if output is None or output.gaps or patches.select_any(output.documents):
+    if output is None or output.problems or patches.select_any(output.documents):
         return None
     return output

@@ -72,7 +72,7 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
     """Parse helm's output into the objects that the release deploys.
 
     If the chart is in a git repository, each object gets the path of its template file. An object
-    whose YAML isn't plain becomes a gap.
+    whose YAML isn't plain becomes a render problem.
     """
     source = f"the output of chart {chart.name}"
     try:
@@ -81,7 +81,7 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
         options = release.name, release.skips_hooks, release.skips_tests, release.includes_crds
         plain = split_off_odd_documents(text, source, options)
         documents = _read_documents(plain.text, source, release, chart)
-        return RenderResult(documents, gaps=plain.gaps, values=plain.values)
+        return RenderResult(documents, problems=plain.problems, values=plain.values)
 
 
 def _read_documents(

@@ -7,7 +7,8 @@ the value that the failing template lacks, adds a placeholder, and tries again:
     {{ .Values.key | b64enc }}             CI has `--set key=$KEY`: an assumption
     {{ required "a host" .Values.host }}   nothing sets it: an error, if the change adds the line
 
-Each placeholder is reported as a gap. `gitops/diagnostics.py` compares the gaps of both sides.
+Each placeholder is reported as a render problem. `gitops/diagnostics.py` compares the render
+problems of both sides.
 """
 
 import re
@@ -30,9 +31,9 @@ from foretell.kubernetes.sources.specs import (
     GitPath,
     MissingValue,
     Release,
-    RenderGap,
+    RenderProblem,
     ValueOrigin,
-    make_placeholder_gap,
+    make_placeholder_problem,
 )
 from foretell.reasons import Reason
 from foretell.text.nested import get_field
@@ -50,12 +51,12 @@ class ChartRender:
     Attributes:
         inputs: The inputs, with the placeholders.
         output: None if the chart fails in a way that a placeholder may have caused.
-        gaps: One for each placeholder, and one for such a failure.
+        problems: One for each placeholder, and one for such a failure.
     """
 
     inputs: HelmInputs
     output: HelmOutput | None
-    gaps: tuple[RenderGap, ...]
+    problems: tuple[RenderProblem, ...]
 
 
 async def render_with_placeholders(
@@ -86,7 +87,7 @@ class _PlaceholderSearch:
         self._release = release
         self._inputs = inputs
         self._ci_keys = ci_keys
-        self._gaps: dict[ValuePath, RenderGap] = {}
+        self._problems: dict[ValuePath, RenderProblem] = {}
         self._added_together: list[ValuePath] = []
 
     async def run(self) -> ChartRender:
@@ -98,7 +99,7 @@ class _PlaceholderSearch:
         previous_paths: list[ValuePath] = []
         while True:
             try:
-                output = await self._context.run_helm(self._make_inputs(self._gaps))
+                output = await self._context.run_helm(self._make_inputs(self._problems))
             except ChartError as error:
                 if self._context.base is None:
                     raise
@@ -107,7 +108,7 @@ class _PlaceholderSearch:
                     return await self._explain_failure(error, previous_paths)
 
                 previous_message = error.message
-                previous_paths = list(self._gaps)
+                previous_paths = list(self._problems)
                 if not await self._add_missing_values(error):
                     return await self._explain_failure(error, previous_paths)
             else:
@@ -121,26 +122,26 @@ class _PlaceholderSearch:
 
     def _add(self, value: MissingValue, error: str) -> None:
         is_from_ci = value.origin is ValueOrigin.CI
-        gap = make_placeholder_gap(error, f"the value {value}", is_ignored=is_from_ci)
-        self._gaps[value.path] = replace(gap, missing_value=value)
+        problem = make_placeholder_problem(error, f"the value {value}", is_ignored=is_from_ci)
+        self._problems[value.path] = replace(problem, missing_value=value)
 
     async def _add_missing_values(self, error: ChartError) -> bool:
         """Add placeholders for the values that an error may be about. Return False if none is."""
         # No controller passes a value with `--set`, but a job that runs helm may.
         is_missing_for_controller = error.failure.nil_path and self._release.deployer != HELM
-        if is_missing_for_controller or len(self._gaps) >= _MAX_PLACEHOLDERS:
+        if is_missing_for_controller or len(self._problems) >= _MAX_PLACEHOLDERS:
             return False
 
-        inputs = self._make_inputs(self._gaps)
+        inputs = self._make_inputs(self._problems)
         values = await self._context.tools.isolation.run(
             _find_missing_values,
             inputs.chart,
             error.failure,
             inputs.computed_values,
-            [path for path in self._ci_keys if path not in self._gaps],
+            [path for path in self._ci_keys if path not in self._problems],
         )
-        new_values = [value for value in values if value.path not in self._gaps]
-        del new_values[_MAX_PLACEHOLDERS - len(self._gaps) :]  # each one can cost a run of helm
+        new_values = [value for value in values if value.path not in self._problems]
+        del new_values[_MAX_PLACEHOLDERS - len(self._problems) :]  # each one can cost a run of helm
         for value in new_values:
             if value.origin is ValueOrigin.UNKNOWN and await self._may_be_in_ci_file(value.path):
                 value = replace(value, origin=ValueOrigin.DECLARED)
@@ -162,11 +163,13 @@ class _PlaceholderSearch:
     async def _remove_needless(self, output: HelmOutput) -> ChartRender:
         """Of several placeholders that were added for one error, keep only the needed ones."""
         for path in self._added_together:
-            others = [other for other in self._gaps if other != path]
+            others = [other for other in self._problems if other != path]
             with suppress(ChartError):
                 output = await self._context.run_helm(self._make_inputs(others))
-                del self._gaps[path]
-        return ChartRender(self._make_inputs(self._gaps), output, tuple(self._gaps.values()))
+                del self._problems[path]
+        return ChartRender(
+            self._make_inputs(self._problems), output, tuple(self._problems.values())
+        )
 
     async def _explain_failure(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
         """Raise the error, unless the placeholder for one of these values may have caused it."""
@@ -180,16 +183,18 @@ class _PlaceholderSearch:
             raise error
 
         names = join_names([".".join(path) for path in suspects])
-        first = self._gaps[suspects[0]]
+        first = self._problems[suspects[0]]
         # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
         cause = f"Without it: {first.message}" if first.is_error else f"With it: {error.message}"
-        failure = RenderGap(
+        failure = RenderProblem(
             f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
             "in the inventory",
             Reason.HIDDEN_VALUE,
             lacks_unset_value=first.is_error,
         )
-        return ChartRender(self._make_inputs(self._gaps), None, (*self._gaps.values(), failure))
+        return ChartRender(
+            self._make_inputs(self._problems), None, (*self._problems.values(), failure)
+        )
 
 
 def _make_placeholder(path: ValuePath) -> dict[str, Any]:

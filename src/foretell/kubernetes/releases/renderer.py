@@ -32,11 +32,11 @@ from foretell.kubernetes.sources.rendering import RenderContext, Renderer, Sourc
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     EncryptedValues,
-    GapScope,
     GitPath,
+    ProblemScope,
     Release,
     RemoteChart,
-    RenderGap,
+    RenderProblem,
 )
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
@@ -46,7 +46,7 @@ from foretell.system.tree import safe_join
 from foretell.text.nested import get_field
 
 _MAX_POST_RENDERERS = 20
-_OUTDATED_DEPENDENCY = RenderGap(
+_OUTDATED_DEPENDENCY = RenderProblem(
     "a chart has an outdated dependency, which `helm dependency build` would replace",
     Reason.OUTDATED_DEPENDENCY,
     lacks_objects=False,
@@ -82,7 +82,7 @@ class ReleaseRenderer(Renderer[Release]):
         ci_keys = await _find_ci_keys(context, source, inputs.chart)
         attempt = await render_with_placeholders(context, source, inputs, ci_keys)
         if attempt.output is None:
-            return RenderResult(gaps=attempt.gaps)
+            return RenderResult(problems=attempt.problems)
 
         inputs = attempt.inputs
         rendered = attempt.output
@@ -106,12 +106,16 @@ class ReleaseRenderer(Renderer[Release]):
             dependencies = await run_isolated(find_value_dependencies, chart, ci_keys)
             version = replace(version, ci_dependencies=dependencies)
 
-        gaps = [*output.gaps, *attempt.gaps, *await _list_encrypted_files(context, source)]
+        problems = [
+            *output.problems,
+            *attempt.problems,
+            *await _list_encrypted_files(context, source),
+        ]
         if chart.may_deploy_other_dependencies:
-            gaps.append(_OUTDATED_DEPENDENCY)
+            problems.append(_OUTDATED_DEPENDENCY)
         return replace(
             output,
-            gaps=tuple(gaps),
+            problems=tuple(problems),
             values=(*inputs.values_to_mask, *output.values),
             notes=tuple(_list_notes(source, inputs, rendered)),
             charts=(version,),
@@ -165,22 +169,24 @@ async def _render_variants(
     documents: list[YamlDocument] = []
     for text in filter(None, (other.text, other.second_render)):
         output = await context.tools.isolation.run(read_release_output, text, release, inputs.chart)
-        if output.gaps:
-            raise AmbiguousYaml(output.gaps[0].message)
+        if output.problems:
+            raise AmbiguousYaml(output.problems[0].message)
         documents += output.documents
     return tuple(documents)
 
 
-async def _list_encrypted_files(context: RenderContext, release: Release) -> list[RenderGap]:
-    """Return a gap for each encrypted values file. For a link, it names the file itself."""
-    gaps = []
+async def _list_encrypted_files(context: RenderContext, release: Release) -> list[RenderProblem]:
+    """Return a problem for each encrypted values file. For a link, it names the file itself."""
+    problems = []
     for layer in release.values:
         if isinstance(layer, EncryptedValues):
             root = await context.check_out(layer.file)
             path = os.path.relpath(safe_join(root, layer.file.path).resolve(), root.resolve())
-            gap = RenderGap(f"{path} is encrypted", Reason.ENCRYPTED, lacks_objects=False)
-            gaps.append(replace(gap, scope=GapScope.FILE, file=path, has_placeholder=True))
-    return gaps
+            problem = RenderProblem(f"{path} is encrypted", Reason.ENCRYPTED, lacks_objects=False)
+            problems.append(
+                replace(problem, scope=ProblemScope.FILE, file=path, has_placeholder=True)
+            )
+    return problems
 
 
 def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Diagnostic]:

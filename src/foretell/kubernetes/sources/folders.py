@@ -14,7 +14,7 @@ from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.odd_documents import add_hidden_owners
-from foretell.kubernetes.sources.specs import FluxCheck, Folder, GapScope, RenderGap
+from foretell.kubernetes.sources.specs import FluxCheck, Folder, ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_folder, join_without_links, safe_join
@@ -36,7 +36,7 @@ class RepositoryReader:
     """
 
     root: Path
-    gaps: list[RenderGap] = field(default_factory=list)
+    problems: list[RenderProblem] = field(default_factory=list)
     usage: Counter[str] = field(default_factory=Counter)
     """The `bytes` and `files` read so far. Readers for remote bases share this counter."""
     reads: Reads | None = None
@@ -46,15 +46,15 @@ class RepositoryReader:
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
     _resolved: set[str] = field(default_factory=set, init=False)
 
-    def record_gap(self, gap: RenderGap, source: Path) -> None:
+    def record_problem(self, problem: RenderProblem, source: Path) -> None:
         """Record why some objects are missing. `source` is the path that they come from."""
-        self.gaps.append(replace(gap, scope=GapScope.BUILD))
+        self.problems.append(replace(problem, scope=ProblemScope.BUILD))
         self.record_possible_inputs(source)
 
     def record_submodule(self, folder: Path) -> None:
-        """Record a gap for an empty folder, which a checkout has in place of a submodule."""
+        """Record a problem for an empty folder, which a checkout has in place of a submodule."""
         message = f"{self.relative_path(folder)} is empty: submodules aren't read"
-        self.record_gap(RenderGap(message, Reason.MISSING_SOURCE), folder)
+        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), folder)
 
     def record_exclusion(self, path: Path) -> None:
         """Record that the deployer's settings leave a file or a folder out on purpose."""
@@ -167,7 +167,8 @@ class RepositoryReader:
         """Yield the files with manifests and the folders with a kustomization.
 
         `base` is the directory to search, and `folder` has the options, such as `exclude`. Records
-        a gap for each empty folder, chart, link to a folder and Jsonnet file, unless Flux reads it.
+        a render problem for each empty folder, chart, link to a folder and Jsonnet file, unless
+        Flux reads it.
         """
         paths = sorted((base / subfolder).iterdir())
         if not paths and (self.artifact is None or self.artifact.settings.has_submodules):
@@ -196,17 +197,20 @@ class RepositoryReader:
             yield path
         elif not self.artifact and (path.is_symlink() or is_chart(path)):
             reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
-            self.record_gap(RenderGap(reason), path)
+            self.record_problem(RenderProblem(reason), path)
         else:
             yield from self.list_resources(base, folder, name)
 
     def _has_manifests(self, path: Path, folder: Folder) -> bool:
         """Return whether the file has Kubernetes objects to deploy.
 
-        Records a gap for Jsonnet and for an unreadable file, because kubectl applies the others.
+        Records a render problem for Jsonnet and for an unreadable file, because kubectl applies the
+        others.
         """
         if path.suffix == ".jsonnet":
-            self.record_gap(RenderGap(f"{self.relative_path(path)} needs Jsonnet"), path.parent)
+            self.record_problem(
+                RenderProblem(f"{self.relative_path(path)} needs Jsonnet"), path.parent
+            )
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
@@ -214,23 +218,25 @@ class RepositoryReader:
         try:
             if not content.startswith(GIT_CRYPT_HEADER):
                 return any(map(_is_object, self._parse(path, content)))
-            gap = RenderGap(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
+            problem = RenderProblem(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
         except AmbiguousYaml as error:
-            gap = RenderGap.from_error(error)
+            problem = RenderProblem.from_error(error)
         except InvalidRequest as error:
-            gap = RenderGap(error.message, is_error=True)
-        self.skip_file(gap, path, content, is_alone=not (gap.is_error or folder.overrides))
+            problem = RenderProblem(error.message, is_error=True)
+        self.skip_file(problem, path, content, is_alone=not (problem.is_error or folder.overrides))
         return False
 
-    def skip_file(self, gap: RenderGap, path: Path, content: bytes, *, is_alone: bool) -> None:
-        """Record the gap of an unreadable file. If it `is_alone`, no other file affects it."""
-        scope = GapScope.FILE if is_alone and not path.is_symlink() else GapScope.SOURCE
-        gap = replace(gap, file=self.relative_path(path), scope=scope)
-        self.gaps.append(add_hidden_owners(gap, content.decode(errors="replace")))
+    def skip_file(
+        self, problem: RenderProblem, path: Path, content: bytes, *, is_alone: bool
+    ) -> None:
+        """Record an unreadable file. If it `is_alone`, no other file affects it."""
+        scope = ProblemScope.FILE if is_alone and not path.is_symlink() else ProblemScope.SOURCE
+        problem = replace(problem, file=self.relative_path(path), scope=scope)
+        self.problems.append(add_hidden_owners(problem, content.decode(errors="replace")))
         self.record_possible_inputs(path)
 
     def _is_applied_by_flux(self, path: Path) -> bool:
-        """Return whether Flux finds objects in the file. Records a gap if Flux refuses it."""
+        """Return whether Flux finds objects in the file. Records a problem if Flux refuses it."""
         if not path.name.endswith((".yaml", ".yml")):
             return False
         if not self.exists(path.parent, path.name):
@@ -240,7 +246,7 @@ class RepositoryReader:
         try:
             documents = self._parse(path, content)
         except AmbiguousYaml as error:
-            self.skip_file(RenderGap.from_error(error), path, content, is_alone=True)
+            self.skip_file(RenderProblem.from_error(error), path, content, is_alone=True)
             return False
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
         are_objects = list(map(_is_object, documents))
@@ -249,8 +255,10 @@ class RepositoryReader:
                 f"failed to decode Kubernetes YAML from {self.relative_path(path)}: missing kind. "
                 "Add a kustomization.yaml without it, or list it in .sourceignore"
             )
-            gap = RenderGap(reason, is_error=True, lacks_objects=False, check=FluxCheck.FILES)
-            self.gaps.append(gap)
+            problem = RenderProblem(
+                reason, is_error=True, lacks_objects=False, check=FluxCheck.FILES
+            )
+            self.problems.append(problem)
         return any(are_objects)
 
     def _parse(self, path: Path, content: bytes) -> list[LoadedDocument]:

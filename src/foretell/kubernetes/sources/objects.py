@@ -8,7 +8,7 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import Placeholder, RenderGap
+from foretell.kubernetes.sources.specs import Placeholder, RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import RemoteVersion
 from foretell.text.yaml import dump
@@ -48,7 +48,7 @@ class RenderResult:
 
     documents: tuple[YamlDocument, ...] = ()
     second_render: tuple[YamlDocument, ...] | None = None
-    gaps: tuple[RenderGap, ...] = ()
+    problems: tuple[RenderProblem, ...] = ()
     values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()

@@ -8,7 +8,7 @@ from typing import Any
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.sources.objects import parse_objects
-from foretell.kubernetes.sources.specs import GapScope, RenderGap
+from foretell.kubernetes.sources.specs import ProblemScope, RenderProblem
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.yaml import load_documents
@@ -20,13 +20,13 @@ _MAX_ODD_DOCUMENTS = 20
 
 @dataclass(frozen=True, slots=True)
 class SplitStream:
-    """`text` has the plain documents, on their own lines. Each other one has a gap.
+    """`text` has the plain documents, on their own lines. Each other one has a render problem.
 
     `values` are the other documents as Foretell reads them, so that their secrets can be masked.
     """
 
     text: str = field(repr=False)
-    gaps: tuple[RenderGap, ...] = ()
+    problems: tuple[RenderProblem, ...] = ()
     values: tuple[dict[str, Any], ...] = field(default=(), repr=False)
 
 
@@ -37,7 +37,7 @@ def split_off_odd_documents(text: str, source: str, options: Sequence[object] = 
     Raises AmbiguousYaml if there are many, or if they can't be told apart from the others.
     """
     parts: list[str] = []
-    gaps: list[RenderGap] = []
+    problems: list[RenderProblem] = []
     values: list[dict[str, Any]] = []
     line_count = 0
     for document in _DOCUMENT_START.split(text):
@@ -45,37 +45,41 @@ def split_off_odd_documents(text: str, source: str, options: Sequence[object] = 
             _check_document(document, source, line_count)
             parts.append(document)
         except AmbiguousYaml as error:
-            if len(gaps) == _MAX_ODD_DOCUMENTS:
+            if len(problems) == _MAX_ODD_DOCUMENTS:
                 raise
             try:
                 loaded = [item.value for item in load_documents(document, source=source)]
             except InvalidRequest:
                 raise error from None
             values += (value for value in loaded if isinstance(value, dict))
-            gap = RenderGap(
+            problem = RenderProblem(
                 error.message,
                 Reason.ODD_YAML,
-                scope=GapScope.FINGERPRINT,
+                scope=ProblemScope.FINGERPRINT,
                 fingerprint=digest("document", document, options),
             )
-            gaps.append(add_hidden_owners(gap, document))
+            problems.append(add_hidden_owners(problem, document))
             parts.append("\n" * document.count("\n"))
         line_count += document.count("\n")
-    return SplitStream("".join(parts), tuple(gaps), tuple(values))
+    return SplitStream("".join(parts), tuple(problems), tuple(values))
 
 
-def add_hidden_owners(gap: RenderGap, text: str) -> RenderGap:
-    """Return the gap of an odd text, with the Flux and Argo CD objects that the text seems to have.
+def add_hidden_owners(problem: RenderProblem, text: str) -> RenderProblem:
+    """Return the problem with the Flux and Argo CD objects that a malformed text seems to have.
 
     What these deploy can change although the text doesn't.
     """
     owners = []
     with suppress(InvalidRequest):
-        for document in load_documents(text, source=gap.file):
+        for document in load_documents(text, source=problem.file):
             value = document.value
             if isinstance(value, dict) and _OWNER_API.search(str(value.get("apiVersion"))):
                 owners.append(value)
-    return replace(gap, hidden_owners=tuple(owners), scope=GapScope.SOURCE) if owners else gap
+    return (
+        replace(problem, hidden_owners=tuple(owners), scope=ProblemScope.SOURCE)
+        if owners
+        else problem
+    )
 
 
 def _check_document(document: str, source: str, line_count: int) -> None:

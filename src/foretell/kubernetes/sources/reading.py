@@ -18,7 +18,7 @@ from foretell.kubernetes.sources.specs import (
     DeploySpec,
     FluxCheck,
     Placeholder,
-    RenderGap,
+    RenderProblem,
     find_placeholders,
 )
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
@@ -39,12 +39,12 @@ class SourceObjects:
     """
 
     objects: list[RenderedObject] = field(default_factory=list)
-    refusals: list[RenderGap] = field(default_factory=list)
+    refusals: list[RenderProblem] = field(default_factory=list)
     variable_sources: Mapping[str, str] = field(default_factory=dict)
 
     def refuse(self, check: FluxCheck, reason: str) -> None:
         """Record a fault. The objects are read as if Flux accepted it."""
-        self.refusals.append(RenderGap(reason, is_error=True, lacks_objects=False, check=check))
+        self.refusals.append(RenderProblem(reason, is_error=True, lacks_objects=False, check=check))
 
 
 def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> SourceObjects:

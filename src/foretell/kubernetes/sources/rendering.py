@@ -43,7 +43,7 @@ from foretell.kubernetes.sources.specs import (
     Release,
     RemoteChart,
     RemoteFile,
-    RenderGap,
+    RenderProblem,
     SourceSpec,
     find_includes,
 )
@@ -190,7 +190,7 @@ class RenderContext:
         return replace(self, _source_numbers=count())
 
     async def render(self, source: SourceSpec) -> RenderResult:
-        """Render a source, once for all targets. If it can't be fetched, return only a gap.
+        """Render a source, once for all targets. If it can't be fetched, return only a problem.
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
@@ -222,8 +222,8 @@ class RenderContext:
     async def _render(self, source: SourceSpec) -> RenderResult:
         if isinstance(source, Folder | Release) and (location := find_includes(source)):
             return await self._render_with_includes(source, location)
-        if isinstance(gap := await self.fetch_source(source.location), RenderGap):
-            return RenderResult(gaps=(gap,))
+        if isinstance(problem := await self.fetch_source(source.location), RenderProblem):
+            return RenderResult(problems=(problem,))
         output = await self.shared_state.find_renderer(source).render(self, source)
         is_planned = self.is_in_planned_revision(source.location)
         return output if is_planned else _forget_files(output, ("",))
@@ -268,8 +268,8 @@ class RenderContext:
         unlisted = self.tools.settings.allows_unlisted_sources
         return choose_repository(location, self.config, unlisted=unlisted, root=self.root)
 
-    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderGap:
-        """Return a checkout, a packed chart or a file's content, or a gap if the fetch fails."""
+    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderProblem:
+        """Return a checkout, a packed chart or a file's content, or a failed fetch's problem."""
         try:
             match source:
                 case GitPath():
@@ -279,7 +279,7 @@ class RenderContext:
                 case RemoteFile():
                     return await self._download(source)
         except NotRenderable as error:
-            return RenderGap.from_error(error)
+            return RenderProblem.from_error(error)
 
     async def open_chart(self, name: str, path: Path) -> Chart:
         """Return a chart that has all its dependencies."""

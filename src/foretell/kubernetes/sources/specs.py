@@ -34,17 +34,17 @@ _CHART_REFUSAL = re.compile(r"execution error at \([^()]*+\): ")
 """What helm prints before the message of `fail` or `required`."""
 
 
-class GapScope(StrEnum):
-    """What the objects behind a gap depend on. If that stays the same, so do they."""
+class ProblemScope(StrEnum):
+    """What the objects behind a render problem depend on. If that stays the same, so do they."""
 
     SOURCE = "source"
     """All inputs of the source."""
     BUILD = "build"
     """All inputs of the source, except for the manifests of its other objects."""
     FILE = "file"
-    """Only the gap's `file`."""
+    """Only the render problem's `file`."""
     FINGERPRINT = "fingerprint"
-    """Only what the gap's `fingerprint` covers."""
+    """Only what the render problem's `fingerprint` covers."""
 
 
 class ValueOrigin(StrEnum):
@@ -70,10 +70,11 @@ class MissingValue:
 
 
 @dataclass(frozen=True, slots=True)
-class RenderGap:
+class RenderProblem:
     """Why the render of one source is incomplete, on one side.
 
-    `gitops/diagnostics.py` compares the gaps of both sides, and turns them into diagnostics.
+    `gitops/diagnostics.py` compares the render problems of both sides, and turns them into
+    diagnostics.
 
     `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
     objects were rendered, but some of their field values are unknown. `check` is set for a fault
@@ -85,7 +86,7 @@ class RenderGap:
     is_error: bool = False
     lacks_objects: bool = True
     check: FluxCheck | None = None
-    scope: GapScope = GapScope.SOURCE
+    scope: ProblemScope = ProblemScope.SOURCE
     file: str = ""
     """The file that is missing or can't be read, if the source's other files are rendered."""
     fingerprint: str = field(default="", repr=False)
@@ -110,7 +111,7 @@ class RenderGap:
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
-        """Return the gap of a source that may be valid."""
+        """Return the render problem of a source that may be valid."""
         return cls(error.message, error.diagnostic_reason, answer=error.answer)
 
     @property
@@ -125,19 +126,21 @@ class RenderGap:
 
     @property
     def identity(self) -> tuple[object, ...]:
-        """What is equal if both sides have the same gap, even on another line."""
+        """What is equal if both sides have the same render problem, even on another line."""
         subject = self.missing_input or strip_positions(self.message)
         if self.lacks_apis:  # the chart's own words count, in whichever version and template
             subject = _CHART_REFUSAL.split(subject, maxsplit=1)[-1]
         return self.reason, self.is_error, subject, self.fingerprint
 
 
-def make_placeholder_gap(error: str, missing_input: str, *, is_ignored: bool = False) -> RenderGap:
-    """Return the gap for an input that isn't in git. If it's new, it's reported as this `error`.
+def make_placeholder_problem(
+    error: str, missing_input: str, *, is_ignored: bool = False
+) -> RenderProblem:
+    """Return the problem for an input that isn't in git. A new one is reported as `error`.
 
     An input that git `is_ignored` was never meant to be there, so that is no error.
     """
-    return RenderGap(
+    return RenderProblem(
         error,
         Reason.PLACEHOLDER,
         is_error=not is_ignored,
@@ -398,7 +401,7 @@ class DeploySpec:
     """The sources that one Flux or Argo CD object deploys, and their destination.
 
     `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
-    has labels and annotations for all objects. `gaps` are about fields of the object itself.
+    has labels and annotations for all objects. `problems` are about fields of the object itself.
     `placeholders` are those in the sources. If it `lacks_references`, an object that it names isn't
     in git. If it `is_applied_by_flux`, Flux applies the objects itself, and not through Helm.
     """
@@ -408,7 +411,7 @@ class DeploySpec:
     cluster: str = ""
     variables: Variables | None = None
     metadata: Mapping[str, Any] = field(default_factory=dict)
-    gaps: tuple[RenderGap, ...] = ()
+    problems: tuple[RenderProblem, ...] = ()
     notes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
     lacks_references: bool = False

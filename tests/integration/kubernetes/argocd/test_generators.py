@@ -109,7 +109,7 @@ PROD = {"selector": {"matchLabels": {"stage": "prod"}}}
 )
 def test_generators(tmp_path: Path, generator: Any, name: str, names: str) -> None:
     output = generate(tmp_path, generator, name)
-    assert (list_names(output), output.gaps) == (names.split(), ())
+    assert (list_names(output), output.problems) == (names.split(), ())
 
 
 @pytest.mark.parametrize(
@@ -136,14 +136,16 @@ def test_the_first_of_two_applications_with_one_name_is_deployed(tmp_path: Path)
     template = {"metadata": {"name": "x"}, "spec": {"project": "{{a}}"}}
     output = generate(tmp_path, listed(A1, A2), "", template=template)
     assert [item["spec"]["project"] for item in parse(output)] == ["1"]
-    assert [(gap.is_error, "named x" in gap.message) for gap in output.gaps] == [(1, 1)]
+    assert [(problem.is_error, "named x" in problem.message) for problem in output.problems] == [
+        (1, 1)
+    ]
 
 
 def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path) -> None:
     generators = [matrix(listed(A1), {"pullRequest": {}}), listed(A2)]
     output = generate(tmp_path, None, "{{a}}", generators=generators)
     assert list_names(output) == ["2"]
-    assert "spec.generators[0].matrix.generators[1].pullRequest" in output.gaps[0].message
+    assert "spec.generators[0].matrix.generators[1].pullRequest" in output.problems[0].message
 
 
 @pytest.mark.parametrize(
@@ -155,14 +157,15 @@ def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path) 
         (PROD, "{{name}}", (CLUSTERS[0], ArgoCluster("SealedSecret/us", "")), ["EU_1"]),
     ],
 )
-def test_unknown_clusters_are_a_gap(
+def test_unknown_clusters_are_a_problem(
     tmp_path: Path, generator: Any, name: str, clusters: Any, names: list[str]
 ) -> None:
     output = generate(tmp_path, {"clusters": generator}, name, clusters)
     assert list_names(output) == names
-    assert ["under `clusters`" in gap.message and gap.lacks_objects for gap in output.gaps] == [
-        True
-    ]
+    assert [
+        "under `clusters`" in problem.message and problem.lacks_objects
+        for problem in output.problems
+    ] == [True]
 
 
 def test_a_secret_for_the_local_cluster_replaces_it(tmp_path: Path) -> None:

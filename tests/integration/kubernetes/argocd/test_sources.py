@@ -99,7 +99,7 @@ def test_override_files_are_applied_in_order(tmp_path: Path) -> None:
     assert (release.chart, release.name, release.namespace) == (GitPath("app", URL), "all", "all")
     assert [(item.text, item.force_string) for item in release.assignments] == [("a=2", True)]
     assert release.values == ({"b": None},)
-    assert resolve(tmp_path, {}, read_source()).gaps == ()
+    assert resolve(tmp_path, {}, read_source()).problems == ()
 
 
 @pytest.mark.parametrize(
@@ -121,10 +121,10 @@ def test_only_the_planned_commit_is_unknown(tmp_path: Path) -> None:
     source = read_source(helm=set_parameter("$ARGOCD_APP_REVISION_SHORT"))
     planned = resolve(tmp_path, CHART, source)
     assert planned.uses_planned_commit
-    assert [gap.lacks_objects for gap in planned.gaps] == [False]
+    assert [problem.lacks_objects for problem in planned.problems] == [False]
     checkout = tmp_path / "0123456789abcdef"
     pinned = resolve(checkout, CHART, source, {GitPath("", URL): checkout})
-    assert (pinned.uses_planned_commit, pinned.gaps) == (False, ())
+    assert (pinned.uses_planned_commit, pinned.problems) == (False, ())
     assert "0123456" in repr(pinned.parts[0].assignments[0].text)  # type: ignore[attr-defined]
 
 
@@ -243,12 +243,16 @@ def test_the_dry_source_of_the_hydrator_is_rendered() -> None:
     spec = read_spec(sourceHydrator={"drySource": dry_source, "syncSource": {"path": "out"}})
     (source,) = spec.sources
     assert isinstance(source, ArgoSource)
-    assert (source.location, list(source.options), spec.gaps) == (GitPath("app", URL), ["helm"], ())
+    assert (source.location, list(source.options), spec.problems) == (
+        GitPath("app", URL),
+        ["helm"],
+        (),
+    )
 
 
 def test_a_field_of_a_newer_version_is_named() -> None:
-    (gap,) = read_spec(source={"repoURL": URL, "path": "app", "tagSuffix": "a/"}).gaps
-    assert gap.message.startswith("spec.source.tagSuffix isn't")
+    (problem,) = read_spec(source={"repoURL": URL, "path": "app", "tagSuffix": "a/"}).problems
+    assert problem.message.startswith("spec.source.tagSuffix isn't")
 
 
 def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
@@ -259,5 +263,5 @@ def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
     plugins = {"secrets-*": {"helm": set_parameter("$ARGOCD_ENV_A-$KUBE_VERSION")}}
     source = replace(source, plugins=plugins, plugin_variables={"KUBE_VERSION": "1.33"})
     assert resolve_release(tmp_path, {}, source).assignments[0].text == "a=web-1.33"
-    (gap,) = resolve(tmp_path, {}, source).gaps
-    assert "spec.source.plugin.env B" in gap.message
+    (problem,) = resolve(tmp_path, {}, source).problems
+    assert "spec.source.plugin.env B" in problem.message

@@ -49,11 +49,14 @@ def test_new_reference(existing: list[KubeObject], added: KubeObject, expected: 
     assert summarize(find(existing, [*existing, added])) == expected
 
 
-@pytest.mark.parametrize(("has_gaps", "expected"), [(False, BREAKS), (True, NOTE)])
-def test_new_dependency(has_gaps: bool, expected: list[str]) -> None:
+@pytest.mark.parametrize(("has_render_problems", "expected"), [(False, BREAKS), (True, NOTE)])
+def test_new_dependency(has_render_problems: bool, expected: list[str]) -> None:
     releases = [ReleaseObjects(Deployer(DeployTool.FLUX))]
     row = compare_row([flux("shop")], [flux("shop", "queue")], releases=releases)
-    assert summarize(run_checks(ClusterInput([row], has_gaps=has_gaps))[""]) == expected
+    assert (
+        summarize(run_checks(ClusterInput([row], has_render_problems=has_render_problems))[""])
+        == expected
+    )
 
 
 def test_a_namesake_in_another_namespace_is_rendered_and_named() -> None:

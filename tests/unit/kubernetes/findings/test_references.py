@@ -232,7 +232,9 @@ def test_finding_names_the_user_and_its_field() -> None:
 
 
 def test_unrendered_source_may_have_the_object() -> None:
-    assert summarize(find([CONFIG, reader()], [reader()], has_gaps=True)) == ["note missing-object"]
+    assert summarize(find([CONFIG, reader()], [reader()], has_render_problems=True)) == [
+        "note missing-object"
+    ]
 
 
 def test_row_that_removes_the_object_gets_the_finding() -> None:

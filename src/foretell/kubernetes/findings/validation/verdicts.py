@@ -130,27 +130,27 @@ class _Judge:
     def run(self, built_in: Sequence[RawFinding]) -> Iterator[RawFinding]:
         unchecked = defaultdict[tuple[str, str], list[ClusterObject]](list)
         for index, candidate in enumerate(list_candidates(self.cluster)):
-            findings, gap = self._judge(index, candidate)
+            findings, skip_reason = self._judge(index, candidate)
             known = [item for item in built_in if item.subject == candidate.after.identity]
             yield from (item for item in findings if not any(_repeats(item, k) for k in known))
             is_refused = any(
                 item.check in (Check.REMOVED_API, Check.UNKNOWN_KIND) for item in known
             )
-            if gap and candidate.facts and not is_refused:
+            if skip_reason and candidate.facts and not is_refused:
                 row = candidate.after.row
-                unchecked[row.name if row else "", gap].append(candidate.after)
-        for (_, gap), items in unchecked.items():
-            yield report_unchecked(gap, items)
+                unchecked[row.name if row else "", skip_reason].append(candidate.after)
+        for (_, skip_reason), items in unchecked.items():
+            yield report_unchecked(skip_reason, items)
         if policies := list(filter(depends_on_user, self.cluster.after.list_kind(POLICY))):
             yield report_unchecked(f"{join_objects(policies)}: it's unknown who applies the change")
-        if self._version_gap:
+        if self._version_skip_reason:
             yield report_unchecked(
                 f"what differs in Kubernetes {self.cluster.input.kube_version}, because "
                 f"kube-apiserver {self.result.version} judged the change"
             )
 
     @cached_property
-    def _version_gap(self) -> int:
+    def _version_skip_reason(self) -> int:
         """How many minor versions the cluster is ahead of the server. 0 if that is unknown."""
         wanted, used = map(
             read_minor_version, (self.cluster.input.kube_version, self.result.version)
@@ -172,16 +172,16 @@ class _Judge:
         item, failure = candidate.after, self.result.failures.get(index)
         if failure and failure.answer is not Answer.REFUSED:
             return self._judge_missing_api(candidate, failure.answer)
-        findings, gap = [], ""
+        findings, skip_reason = [], ""
         unknown = list(find_unknown_values(item.value, self.cluster.input.placeholders))
         if any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in unknown):
-            gap = "some values are unresolved"
+            skip_reason = "some values are unresolved"
         for problem in list_problems(failure) if failure else ():
             refusal = _Refusal(item, problem)
             if self._is_due_to_unknown_value(refusal, candidate):
-                gap = "some values are unresolved"
+                skip_reason = "some values are unresolved"
             elif any(text in problem.reason for text in _POLICY_ERRORS):
-                gap = "the parameters of an admission policy aren't in the manifests"
+                skip_reason = "the parameters of an admission policy aren't in the manifests"
             elif self._is_old(refusal, candidate):
                 # The pods run today, so a policy that may repair them most likely does.
                 is_repaired = find_mutating_policy(self.cluster.after, item, problem)
@@ -190,7 +190,7 @@ class _Judge:
             elif not self._is_chance(refusal):
                 caveat = self._find_caveat(refusal, candidate)
                 findings.append(self._report(refusal, candidate, caveat))
-        return findings, gap
+        return findings, skip_reason
 
     def _judge_missing_api(
         self, candidate: Candidate, answer: Answer
@@ -202,7 +202,7 @@ class _Judge:
         peers = self.cluster.before.list_kind(item.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
-        if answer is Answer.PRERELEASE or is_in_use or self._version_gap:
+        if answer is Answer.PRERELEASE or is_in_use or self._version_skip_reason:
             return [], f"{server} doesn't serve `{api_version}`"
         message = f"{item}: `{api_version}` has no kind `{item.identity.kind}`"
         finding = item.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)
@@ -288,7 +288,8 @@ class _Judge:
             "The catalog's schema may describe another version": is_guessed,
             "Its deployer may accept that": problem.is_strict and not _is_strict(refusal),
             f"The current {peer} has this problem too": peer not in (None, candidate.before),
-            "Your cluster is newer, and may accept it": self._version_gap > 0 and is_new_feature,
+            "Your cluster is newer, and may accept it": self._version_skip_reason > 0
+            and is_new_feature,
             "A feature gate of your cluster may allow it": _needs_feature_gate(refusal),
             "The manifest may be a patch for an existing object": is_patch,
             "An ignore rule hides fields": candidate.facts and candidate.facts.is_suppressed,

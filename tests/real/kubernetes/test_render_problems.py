@@ -1,4 +1,4 @@
-"""A gap, a source that can't be rendered, neither causes a false change nor hides a real one."""
+"""A render problem neither causes a false change nor hides a real one."""
 
 from typing import Any
 
@@ -50,7 +50,7 @@ async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner, 
     assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE)
 
 
-async def test_a_second_gap_with_the_same_reason_deletes_nothing(planner: Planner) -> None:
+async def test_a_second_problem_with_the_same_reason_deletes_nothing(planner: Planner) -> None:
     files = {
         KUSTOMIZATION: "resources: [../../base]\ngenerators: [a.yaml]",
         **{f"overlays/production/{name}.yaml": manifest("Plugin", name) for name in "ab"},
@@ -174,7 +174,7 @@ async def test_an_edited_reference_to_an_incomparable_object_is_a_change(
         assert (Reason.ONE_SIDE, title) in list_reasons(done)
 
 
-async def test_each_change_and_gap_belongs_to_one_application(planner: Planner) -> None:
+async def test_each_change_and_problem_belongs_to_one_application(planner: Planner) -> None:
     root = application("web") + application("db", path="db") + application("x", plugin={})
     moved = manifest("Service", "moved")
     files = {ROOT: root, "base/web.yaml": DEPLOYMENT, "db/a.yaml": SECRET + moved}
