@@ -241,7 +241,7 @@ def select_people(
     return {login for login in logins if not _BOT.search(login)}
 
 
-def list_standing_reviews(
+def list_effective_reviews(
     reviews: Iterable[PullRequestReview], state: ReviewState
 ) -> list[PullRequestReview]:
     """Return the last review of each person, if it has this state. `reviews` are oldest first."""
@@ -378,7 +378,7 @@ def _evaluate_reviews(
         return [], "the pull request has no signed and unedited plan of its last commit"
     if not record.passed:
         return [], "the check of the pull request failed"
-    if objections := list_standing_reviews(reviews, ReviewState.CHANGES_REQUESTED):
+    if objections := list_effective_reviews(reviews, ReviewState.CHANGES_REQUESTED):
         return [], f"{objections[0].author} requested changes"
 
     if len(discussion.plans) > 1:  # nobody knows which of them a reviewer has read
@@ -390,7 +390,7 @@ def _evaluate_reviews(
         "no other person with write access approved the pull request "
         "(people with commits in it don't count)"
     )
-    for review in list_standing_reviews(reviews, ReviewState.APPROVED):
+    for review in list_effective_reviews(reviews, ReviewState.APPROVED):
         if review.author not in eligible:
             continue
         if reason := explain_void_review(review, record, posted_at, cutoff):

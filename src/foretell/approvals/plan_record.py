@@ -15,7 +15,7 @@ from typing import Final
 from msgspec import structs
 
 from foretell.approvals.conversation import Conversation
-from foretell.approvals.decisions import explain_void_review, list_standing_reviews
+from foretell.approvals.decisions import explain_void_review, list_effective_reviews
 from foretell.approvals.records import PlanRecord, RecordSigner, measure_record, shrink_record
 from foretell.approvals.schedule import format_stack_name, name_stacks
 from foretell.errors import InvalidRequest
@@ -163,7 +163,7 @@ async def _describe_void_reviews(record: PlanRecord, conversation: Conversation)
     history, number = conversation.client.history, conversation.signer.number
     reviews = await retry_request(partial(history.list_reviews, number, record.head))
     warning = ""
-    for review in list_standing_reviews(reviews, ReviewState.APPROVED):
+    for review in list_effective_reviews(reviews, ReviewState.APPROVED):
         if reason := await conversation.explain_why_no_vote(review):
             advice = "Ask somebody else to approve."
         elif reason := explain_void_review(review, record, None, conversation.cutoff):

@@ -57,7 +57,7 @@ def _remark_on_defaults(response: Done | FinalStatus, assumption: Assumption) ->
     """The defaults are a real use of a chart, so their errors and findings count."""
     if not (isinstance(response, Done) and response.is_affected):
         return response
-    diagnostic = Diagnostic(Reason.DEFAULT_VALUES, assumption.detail, is_standing=True)
+    diagnostic = Diagnostic(Reason.DEFAULT_VALUES, assumption.detail, is_preexisting=True)
     return replace(response, diagnostics=(*response.diagnostics, diagnostic))
 
 
@@ -80,7 +80,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         diagnostic = Diagnostic(
             Reason.RENDERED_ALONE,
             assumption.detail,
-            is_standing=is_in_both_revisions and not is_unplanned,
+            is_preexisting=is_in_both_revisions and not is_unplanned,
             answer=assumption.answer,
         )
     return replace(done, diagnostics=(*done.diagnostics, diagnostic), is_input_complete=False)

@@ -126,7 +126,7 @@ def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
         return outcome
 
     diagnostics = [
-        replace(diagnostic, is_standing=True) if _limits_rules(diagnostic) else diagnostic
+        replace(diagnostic, is_preexisting=True) if _limits_rules(diagnostic) else diagnostic
         for diagnostic in outcome.diagnostics
     ]
     results = [result for result in outcome.results if result.kind != UNRENDERED]

@@ -50,14 +50,14 @@ class Diagnostic:
     """One thing that a plan isn't sure of. Its texts are masked before it leaves the agent.
 
     `subject` is the title of the object, or of the Flux or Argo CD object or the release whose
-    source it's about. It's "" for the target's own source. A diagnostic `is_standing` if the base
-    has it too, and the change doesn't touch what it's about.
+    source it's about. It's "" for the target's own source. A diagnostic `is_preexisting` if the
+    base has it too, and the change doesn't touch what it's about.
     """
 
     reason: Reason
     detail: str
     subject: str = ""
-    is_standing: bool = False
+    is_preexisting: bool = False
     answer: str = field(default="", compare=False)
     """The settings that would end it, from `make_answer`, or "" if none can."""
     is_certain: bool = field(default=False, compare=False)
@@ -111,7 +111,7 @@ def make_answer(**settings: object) -> str:
 def is_unknown(diagnostics: Iterable[Diagnostic]) -> bool:
     """Return whether the change may have an effect that the plan doesn't show."""
     return any(
-        diagnostic.hides_objects and not diagnostic.is_standing for diagnostic in diagnostics
+        diagnostic.hides_objects and not diagnostic.is_preexisting for diagnostic in diagnostics
     )
 
 
@@ -130,9 +130,9 @@ def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
     """Yield a sentence for each diagnostic. Those that differ only in their subject share one."""
     subjects = defaultdict[Diagnostic, set[str]](set)
     for diagnostic in diagnostics:
-        subjects[Diagnostic(diagnostic.reason, diagnostic.detail, "", diagnostic.is_standing)].add(
-            diagnostic.subject
-        )
+        subjects[
+            Diagnostic(diagnostic.reason, diagnostic.detail, "", diagnostic.is_preexisting)
+        ].add(diagnostic.subject)
     for diagnostic, titles in list(subjects.items())[:_MAX_SENTENCES]:
         names = join_names(sorted(titles - {""}), limit=1)
         yield _describe(diagnostic, names)[:_MAX_SENTENCE_LENGTH]
@@ -153,7 +153,7 @@ def _describe(diagnostic: Diagnostic, names: str) -> str:
         return f"cannot render {names}: {diagnostic.detail}" if names else diagnostic.detail
     if diagnostic.reason is Reason.NOT_COMPARABLE:
         return f"it is unknown whether {names} changes: {diagnostic.detail}"
-    if diagnostic.is_standing:
+    if diagnostic.is_preexisting:
         subject = f"some objects of {names}" if names else "some objects"
         return f"{subject} can't be shown, but this change doesn't touch them: {diagnostic.detail}"
     return f"changes are unknown{names and ' for '}{names}: {diagnostic.detail}"

@@ -234,7 +234,7 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     return tuple(sorted(dict.fromkeys(findings), key=lambda item: severities.index(item.severity)))
 
 
-def is_standing_limit(finding: Finding) -> bool:
+def is_preexisting_limit(finding: Finding) -> bool:
     """Return whether a finding only names something that no plan of this repository can check."""
     is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
     return is_note and bool(finding.reason)

@@ -411,7 +411,7 @@ def compare_remotes(
         detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
         if item not in current:
             detail += ", but can change after this plan"
-        notes.append(Diagnostic(Reason.REMARK, detail, is_standing=item in current))
+        notes.append(Diagnostic(Reason.REMARK, detail, is_preexisting=item in current))
     return changes, notes
 
 
@@ -486,7 +486,7 @@ class Done(Evidence):
         diagnostics = []
         for diagnostic in self.diagnostics:
             is_in_failure = diagnostic.reason is Reason.NEW_ERROR and bool(self.failure)
-            if not (diagnostic.is_standing or diagnostic.is_assumption or is_in_failure):
+            if not (diagnostic.is_preexisting or diagnostic.is_assumption or is_in_failure):
                 diagnostics.append(diagnostic)
         lines = (
             *describe_diagnostics(diagnostics),

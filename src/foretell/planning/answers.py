@@ -43,7 +43,7 @@ def collect_answers(
     for rollup in targets:
         for diagnostic in _list_warnings(rollup):
             settings = list(filter(None, _list_settings(rollup, diagnostic)))
-            is_needed |= bool(settings) and not diagnostic.is_standing
+            is_needed |= bool(settings) and not diagnostic.is_preexisting
             answers += settings
 
     merged = merge_answers(answers)
@@ -75,7 +75,7 @@ def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
     warnings = []
     for diagnostic in rollup.diagnostics:
         may_be_cause = has_unknown_result and diagnostic.reason in REMARKS
-        if diagnostic.is_assumption or may_be_cause or not diagnostic.is_standing:
+        if diagnostic.is_assumption or may_be_cause or not diagnostic.is_preexisting:
             warnings.append(diagnostic)
     return warnings
 

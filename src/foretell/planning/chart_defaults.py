@@ -74,7 +74,7 @@ def _cannot_render_without_values(rollup: TargetRollup) -> bool:
 
     # A render with placeholders is still worth showing if it has a definite diff.
     needs_placeholders = any(
-        diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_standing
+        diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_preexisting
         for diagnostic in rollup.diagnostics
     )
     is_new = rollup.target.change == "new"

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
 from foretell.model.diagnostic import REMARKS, Diagnostic, describe_diagnostics
-from foretell.model.finding import Check, Severity, is_standing_limit
+from foretell.model.finding import Check, Severity, is_preexisting_limit
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
@@ -60,13 +60,15 @@ def list_alerts(
     return sort_lines(line for line in lines if line.label != NOT_CHECKED)
 
 
-def list_standing_facts(targets: Iterable[TargetRollup]) -> list[str]:
+def list_preexisting_facts(targets: Iterable[TargetRollup]) -> list[str]:
     """Return the sentences of "About this plan": what would be true without this change."""
     diagnostics = list[Diagnostic]()
     unchecked = defaultdict[str, dict[str, None]](dict)
     for rollup in targets:
-        diagnostics += (diagnostic for diagnostic in rollup.diagnostics if diagnostic.is_standing)
-        for finding in filter(is_standing_limit, rollup.findings):
+        diagnostics += (
+            diagnostic for diagnostic in rollup.diagnostics if diagnostic.is_preexisting
+        )
+        for finding in filter(is_preexisting_limit, rollup.findings):
             names = unchecked[finding.reason]  # objects with the same reason share a sentence
             if finding.reason != finding.message:
                 names[name_finding_object(finding)] = None
@@ -202,7 +204,7 @@ def _list_diagnostics(targets: Sequence[TargetRollup], places: Places) -> Iterat
         ]
         if has_render_finding(rollup):
             diagnostics = [diagnostic for diagnostic in diagnostics if not diagnostic.is_certain]
-        diagnostics += (x for x in rollup.diagnostics if x.is_assumption and not x.is_standing)
+        diagnostics += (x for x in rollup.diagnostics if x.is_assumption and not x.is_preexisting)
         for diagnostic in diagnostics:
             key = Diagnostic(diagnostic.reason, diagnostic.detail)
             targets_by_diagnostic[key].append(rollup)
@@ -242,7 +244,7 @@ def _list_agent_notes(invocation: InvocationState) -> list[str]:
     remarks = [
         diagnostic
         for diagnostic in evidence.diagnostics
-        if diagnostic.reason in REMARKS and not diagnostic.is_standing
+        if diagnostic.reason in REMARKS and not diagnostic.is_preexisting
     ]
     notes = [*describe_diagnostics(remarks), *evidence.notes]
     if not invocation.results:  # no agent has run, and the message says why

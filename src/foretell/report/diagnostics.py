@@ -69,7 +69,7 @@ def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:
     return [
         diagnostic
         for diagnostic in rollup.diagnostics
-        if diagnostic.hides_objects and not diagnostic.is_standing
+        if diagnostic.hides_objects and not diagnostic.is_preexisting
     ]
 
 

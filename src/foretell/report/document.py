@@ -213,13 +213,13 @@ class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan can't see, or has assumed. docs/reference/unknown.md has the reasons.
 
     `subject` is the title of an object or a release, or empty for the whole target. A diagnostic is
-    `standing` if the base has it too, and the change doesn't touch what it's about.
+    `preexisting` if the base has it too, and the change doesn't touch what it's about.
     """
 
     reason: Reason
     detail: str
     subject: str
-    standing: bool
+    preexisting: bool
 
 
 class ComparedDocument(Document, kw_only=True):
@@ -686,7 +686,7 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         changed_files=invocation.evidence.changed_files,
         diagnostics=tuple(
             DiagnosticDocument(
-                reason=x.reason, detail=x.detail, subject=x.subject, standing=x.is_standing
+                reason=x.reason, detail=x.detail, subject=x.subject, preexisting=x.is_preexisting
             )
             for x in invocation.evidence.diagnostics
         ),
@@ -886,7 +886,8 @@ def _read_agent(
             matches_target_branch=document.matches_target_branch is True,
             changed_files=document.changed_files,
             diagnostics=tuple(
-                Diagnostic(x.reason, x.detail, x.subject, x.standing) for x in document.diagnostics
+                Diagnostic(x.reason, x.detail, x.subject, x.preexisting)
+                for x in document.diagnostics
             ),
             compared=msgspec.convert(document.compared, ComparedRevisions, from_attributes=True),
             notes=document.notes,

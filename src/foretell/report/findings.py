@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile, find_causes
-from foretell.model.finding import Check, Finding, Severity, is_standing_limit
+from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
@@ -152,7 +152,7 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
     elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:
         severity, label, note = Severity.BREAKS, MORE_PRIVILEGES, ""
     elif finding.check == Check.NOT_CHECKED:
-        label = "Not checked" if is_standing_limit(finding) else "Not validated"
+        label = "Not checked" if is_preexisting_limit(finding) else "Not validated"
     text = f": {reword_titles(finding.statement)}"
     return FindingLine(
         severity, label, text, note, finding.snippet, is_downtime=is_downtime(finding)

@@ -16,7 +16,7 @@ from foretell.model.impact import is_destructive, is_metadata
 from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import TargetCategory, describe_changes
-from foretell.report.alerts import list_alerts, list_standing_facts, loses_data
+from foretell.report.alerts import list_alerts, list_preexisting_facts, loses_data
 from foretell.report.applications import list_applications
 from foretell.report.baselines import describe_baselines
 from foretell.report.diff_groups import DiffGroup, group_diffs
@@ -338,9 +338,9 @@ class Outline:
 
     # The end
 
-    def list_standing_facts(self) -> list[str]:
+    def list_preexisting_facts(self) -> list[str]:
         """Return what would be true without this change, each sentence once."""
-        return list_standing_facts(self.targets)[:MAX_ITEMS]
+        return list_preexisting_facts(self.targets)[:MAX_ITEMS]
 
     @cached_property
     def baselines(self) -> str:

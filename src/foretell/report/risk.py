@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.diagnostic import is_unknown
-from foretell.model.finding import Check, Finding, is_standing_limit
+from foretell.model.finding import Check, Finding, is_preexisting_limit
 from foretell.model.impact import changes_image
 from foretell.model.result import Action, Effect, Impact, RemoteChange, ResourceChange
 from foretell.model.rollup import TargetRollup, select_affected
@@ -80,7 +80,7 @@ def _assess_target(rollup: TargetRollup) -> Risk:
 
 def _is_routine(finding: Finding) -> bool:
     # An object that can't be checked, such as one without a CRD, stays valid with another version.
-    return finding.check in (Check.RESTART, Check.DOWNTIME) or is_standing_limit(finding)
+    return finding.check in (Check.RESTART, Check.DOWNTIME) or is_preexisting_limit(finding)
 
 
 def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:

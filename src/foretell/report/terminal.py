@@ -67,7 +67,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     deleted = outline.list_deleted_with_application()
     _print_list(console, "Deleted with the application:", deleted)
     _print_list(console, "Where exactly:", outline.list_counted_places())
-    _print_list(console, "About this plan:", outline.list_standing_facts())
+    _print_list(console, "About this plan:", outline.list_preexisting_facts())
     if answers := report.answers:
         console.print(
             Text(f"\nTo answer, correct this and add it to {answers.path}:\n", style="dim")

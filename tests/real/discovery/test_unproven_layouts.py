@@ -95,7 +95,7 @@ async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
     (errored,) = (target for target in result.targets if target["status"] == "errored")
     assert (result.code, errored["resourceName"]) == (1, "web")
     assert "defaults" in result.plans[0]["headline"]
-    assert not get_diagnostic(Reason.NEW_ERROR, errored).is_standing
+    assert not get_diagnostic(Reason.NEW_ERROR, errored).is_preexisting
 
 
 TWO_OVERLAYS = BASE | overlay("production", "base", 6) | overlay("staging", "base", 1)
@@ -133,7 +133,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     assert (result.code, result.risk) == (0, "review")
     assert result.plans[0]["headline"].endswith("replicas 2 → 3 on deploy/base")
     diagnostic = result.get_diagnostic(Reason.RENDERED_ALONE)
-    assert not diagnostic.is_standing
+    assert not diagnostic.is_preexisting
     assert diagnostic.detail in result.comment
 
 

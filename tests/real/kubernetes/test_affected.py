@@ -40,7 +40,7 @@ from tests.support.kubernetes.gitops import (
     SCALED,
     URL,
     Planner,
-    describe_standing,
+    describe_preexisting,
     join_details,
     list_changes,
     list_reasons,
@@ -121,7 +121,7 @@ async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
     done = await planner.commit(FLEET, README, plans_all=True)
     assert (done.is_affected, done.changed_files) == (True, ())
     broken = "Application/default/broken"
-    assert "missing" in join_details(done, Reason.OLD_ERROR, broken, pre_existing=True)
+    assert "missing" in join_details(done, Reason.OLD_ERROR, broken, preexisting=True)
 
 
 async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -> None:
@@ -213,7 +213,7 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, EDITED_CHART)
-    details = join_details(done, Reason.REMARK, "HelmRelease/default/web", pre_existing=True)
+    details = join_details(done, Reason.REMARK, "HelmRelease/default/web", preexisting=True)
     assert "Secret/default/vars" in details
 
 
@@ -426,7 +426,7 @@ async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None
     assert (list_reasons(done), len(done.message.splitlines())) == ([old_error], 1)
     done = await planner.commit(files, README, plans_all=True)
     assert (done.failure, done.message) == ("", "")
-    assert list_reasons(done, pre_existing=True) == [old_error]
+    assert list_reasons(done, preexisting=True) == [old_error]
     assert "new" in (await planner.commit(files, {template: '{{ fail "new" }}'})).failure
 
 
@@ -449,7 +449,7 @@ async def test_an_unreadable_file_hides_no_other_manifest(
     files, unreadable = {"base/web.yaml": DEPLOYMENT}, {"base/other.yaml": content}
     done = await planner.commit(files | unreadable, SCALED, path="base")
     assert (list_changes(done), done.failure) == (["modify Deployment/default/web"], "")
-    assert "base/other.yaml" in done.message + describe_standing(done)
+    assert "base/other.yaml" in done.message + describe_preexisting(done)
     assert not any(result.diff for result in done.results[1:])
     done = await planner.commit(files, unreadable, path="base")
     assert (done.results[0].has_changes, bool(done.failure)) == (None, is_wrong)

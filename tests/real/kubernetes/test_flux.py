@@ -22,7 +22,7 @@ from tests.support.kubernetes.gitops import (
     DEPLOYMENT,
     URL,
     Planner,
-    describe_standing,
+    describe_preexisting,
     join_details,
     list_changes,
     list_reasons,
@@ -114,7 +114,7 @@ async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
     assert (list_changes(done), reason in done.failure) == ([], True)
     done = await planner.commit({**files, **edits}, other)
     assert_complete(done, "add ConfigMap/default/other")
-    assert reason in describe_standing(done)
+    assert reason in describe_preexisting(done)
 
 
 async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> None:
@@ -125,9 +125,7 @@ async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> 
     }
     edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
     rows = (await planner.commit(files, edits, applicationRows=True)).parts
-    notes = {
-        name: join_details(row, Reason.REMARK, pre_existing=True) for name, row in rows.items()
-    }
+    notes = {name: join_details(row, Reason.REMARK, preexisting=True) for name, row in rows.items()}
     assert [name for name, note in notes.items() if note] == ["apps"]
     assert '"OLD"' in notes["apps"]
 

@@ -260,7 +260,7 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
     ranged = release(remote.url, "^1")
     kept = await trust(planner).commit(ranged, release(remote.url, "^1", values={"a": "b"}))
     (note,) = kept.diagnostics
-    assert (note.reason, note.is_standing, kept.is_complete) == (Reason.REMARK, True, True)
+    assert (note.reason, note.is_preexisting, kept.is_complete) == (Reason.REMARK, True, True)
     assert re.search(r"web \^1 .* 1\.2\.3", note.detail)
     dependency = f"\ndependencies: [{{name: web, repository: '{remote.url}', version: %s}}]"
     chart = "apiVersion: v2\nname: shop\nversion: 1.0.0" + dependency

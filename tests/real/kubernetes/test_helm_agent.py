@@ -393,13 +393,13 @@ async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> N
     )
     source = charts.commit()
     outcome = await run_plan(tools, source=source, current=source)
-    details = join_details(outcome, Reason.ASKS_CLUSTER, pre_existing=True)
+    details = join_details(outcome, Reason.ASKS_CLUSTER, preexisting=True)
     assert "`apiVersions`" in details
     assert "`lookup`" in details
 
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
     outcome = await run_plan(tools, source=source, current=source, config=config)
-    details = join_details(outcome, Reason.ASKS_CLUSTER, pre_existing=True)
+    details = join_details(outcome, Reason.ASKS_CLUSTER, preexisting=True)
     assert "`apiVersions`" not in details
     assert "`lookup`" in details
 

@@ -316,7 +316,7 @@ async def test_templates_for_helmfile_before_version_1_are_evaluated(planner: Pl
     done = await plan(planner, {"helmfile.yaml": text}, LARGE, path="helmfile.yaml")
     assert (list_changes(done), done.message) == (["modify ConfigMap/default/web"], "")
     for name in ("helmfile.yaml", ".gotmpl"):
-        assert name in join_details(done, Reason.REMARK, pre_existing=True)
+        assert name in join_details(done, Reason.REMARK, preexisting=True)
     edit = {"helmfile.yaml": text.replace("web.yaml.gotmpl", "plain.yaml"), "plain.yaml": "a: 1"}
     done = await plan(planner, {"helmfile.yaml": text}, edit, path="helmfile.yaml")
     assert done.changed_files == ("helmfile.yaml", "plain.yaml")

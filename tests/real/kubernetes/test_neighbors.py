@@ -72,7 +72,7 @@ async def test_a_missing_object_is_reported_only_if_all_neighbors_are_rendered(
     done = await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
     assert count_runs(planner)["template"] == 10
     assert list_checks(done) == ({"missing-object"} if is_complete else set())
-    reasons = list_reasons(done, pre_existing=True)
+    reasons = list_reasons(done, preexisting=True)
     assert ((Reason.SKIPPED_NEIGHBORS, "") in reasons) != is_complete
     assert done.results[0].has_changes
 

@@ -197,7 +197,7 @@ async def test_a_new_call_of_a_helper_that_asks_the_cluster_blocks(shop: Shop) -
     shop.propose(files, {"charts/web/templates/pod.yaml": pod})
     run = await shop.plan_on_laptop()
     assert run.code == 3
-    assert not run.get_diagnostic(Reason.NEW_USE).is_standing
+    assert not run.get_diagnostic(Reason.NEW_USE).is_preexisting
 
 
 async def test_a_shallow_clone_says_how_to_recognize_a_revert(shop: Shop) -> None:

@@ -52,8 +52,8 @@ def with_files(apps: Apps, files: Files) -> Apps:
 
 
 def list_diagnostics(run: Run) -> set[tuple[str, bool]]:
-    """Return the reason of each diagnostic, and whether it's standing."""
-    return {(diagnostic.reason, diagnostic.is_standing) for diagnostic in run.diagnostics}
+    """Return the reason of each diagnostic, and whether it's pre-existing."""
+    return {(diagnostic.reason, diagnostic.is_preexisting) for diagnostic in run.diagnostics}
 
 
 def list_changes(run: Run) -> list[str]:
@@ -102,7 +102,7 @@ async def test_the_secret_of_an_odd_object_stays_masked(shop: Shop) -> None:
     assert_absent(CANARY, run.text)
 
 
-async def test_a_standing_diagnostic_blocks_under_a_mandatory_rule(shop: Shop) -> None:
+async def test_a_preexisting_diagnostic_blocks_under_a_mandatory_rule(shop: Shop) -> None:
     rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
     policies = {"policies": [{"name": "all", "rules": [{"planValidationOpa": rule}]}]}
     inventory = {"inventory.yaml": json.dumps(policies | {"discovery": {}})}

@@ -165,7 +165,7 @@ class Case:
                 for target in report.targets
                 for diagnostic in target.diagnostics
                 if diagnostic.reason is self.reason
-                and not (diagnostic.hides_objects and diagnostic.is_standing)
+                and not (diagnostic.hides_objects and diagnostic.is_preexisting)
             ]
             assert details, [target.diagnostics for target in report.targets]
             for name in self.details:

@@ -44,7 +44,7 @@ async def test_a_release_from_an_unreachable_host_is_unknown(shop: HostedReposit
     plan = await shop.read_newest_plan()
     diagnostic = get_diagnostic(Reason.NOT_FETCHED, *plan["targets"])
     assert "redis" in diagnostic.subject
-    assert not diagnostic.is_standing
+    assert not diagnostic.is_preexisting
     assert diagnostic.detail.partition(":")[0] in check.output["summary"]
 
 

@@ -28,7 +28,7 @@ def list_diagnostics(*targets: Any) -> list[Diagnostic]:
     """Return the diagnostics of targets from a JSON report, including pre-existing ones."""
     agents = (agent for target in targets for agent in target["agents"])
     return [
-        Diagnostic(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["standing"])
+        Diagnostic(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["preexisting"])
         for agent in agents
         for entry in agent["diagnostics"]
     ]

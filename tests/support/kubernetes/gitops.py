@@ -65,26 +65,26 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
     return f"---\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: {name}}}\n{lines}"
 
 
-def describe_standing(done: Done) -> str:
+def describe_preexisting(done: Done) -> str:
     """Return what a report says under "About this plan"."""
     return "\n".join(
         describe_diagnostics(
-            diagnostic for diagnostic in done.diagnostics if diagnostic.is_standing
+            diagnostic for diagnostic in done.diagnostics if diagnostic.is_preexisting
         )
     )
 
 
-def list_reasons(done: Done, *, pre_existing: bool = False) -> list[tuple[Reason, str]]:
+def list_reasons(done: Done, *, preexisting: bool = False) -> list[tuple[Reason, str]]:
     """Return the sorted reasons and subjects of either the new or the pre-existing diagnostics."""
     return sorted(
         (diagnostic.reason, diagnostic.subject)
         for diagnostic in done.diagnostics
-        if diagnostic.is_standing == pre_existing
+        if diagnostic.is_preexisting == preexisting
     )
 
 
 def join_details(
-    done: Done, reason: Reason, subject: str | None = None, *, pre_existing: bool = False
+    done: Done, reason: Reason, subject: str | None = None, *, preexisting: bool = False
 ) -> str:
     """Return the details of either the new or the pre-existing diagnostics with this reason.
 
@@ -95,7 +95,7 @@ def join_details(
         diagnostic.detail
         for diagnostic in done.diagnostics
         if diagnostic.reason is reason
-        and diagnostic.is_standing == pre_existing
+        and diagnostic.is_preexisting == preexisting
         and subject in (None, diagnostic.subject)
     )
 

@@ -33,5 +33,5 @@ def join_details(target: dict[str, Any], reason: Reason) -> str:
         diagnostic["detail"]
         for agent in target["agents"]
         for diagnostic in agent["diagnostics"]
-        if diagnostic["reason"] == reason and not diagnostic["standing"]
+        if diagnostic["reason"] == reason and not diagnostic["preexisting"]
     )

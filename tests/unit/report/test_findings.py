@@ -17,7 +17,7 @@ from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import judge_findings
-from foretell.report.alerts import list_standing_facts
+from foretell.report.alerts import list_preexisting_facts
 from foretell.report.document import encode_report, read_report
 from foretell.report.edits import group_edits
 from foretell.report.findings import list_finding_lines
@@ -100,7 +100,7 @@ def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
 
     targets = [target_with(name, unchecked(name, "no CRD")) for name in "ab"]
     targets.append(target_with("d", unchecked("d", "unresolved")))
-    assert list_standing_facts(Scenario(targets).report().targets) == [
+    assert list_preexisting_facts(Scenario(targets).report().targets) == [
         "Not checked: Cage `a` and Cage `b`: no CRD",
         "Not checked: Cage `d`: unresolved",
     ]

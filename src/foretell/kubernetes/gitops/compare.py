@@ -64,13 +64,13 @@ _SKIPPED_NEIGHBORS = Diagnostic(
     Reason.SKIPPED_NEIGHBORS,
     "too many other charts may relate to this change, so the checks saw only some of them. To "
     "check against all of them, plan with `--all`",
-    is_standing=True,
+    is_preexisting=True,
 )
 _ADMISSION_POLICIES = Diagnostic(
     Reason.NOT_CHECKED,
     "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
     "output of `foretell render`",
-    is_standing=True,
+    is_preexisting=True,
 )
 
 

@@ -99,9 +99,9 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
     # Several render problems can lead to the same diagnostic. Drop a pre-existing one if an equal
     # one is new.
     superseded = {
-        replace(diagnostic, is_standing=True)
+        replace(diagnostic, is_preexisting=True)
         for diagnostic in diagnostics
-        if not diagnostic.is_standing
+        if not diagnostic.is_preexisting
     }
     return [diagnostic for diagnostic in diagnostics if diagnostic not in superseded]
 
@@ -148,18 +148,22 @@ def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[D
             # The cluster may run a version of Flux that accepts it. One example is enough.
             if problem.check not in refusals:
                 detail = f"Flux would refuse {title} with or without this change: {problem.message}"
-                yield Diagnostic(Reason.REMARK, detail, title, is_standing=True)
+                yield Diagnostic(Reason.REMARK, detail, title, is_preexisting=True)
             refusals.add(problem.check)
         elif problem.is_error and not is_refused_by_flux and not change.compares_revisions:
             # Both sides have this error, but a recorded version was deployed, so it worked.
             yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
         elif problem.has_placeholder and problem.file not in pair.changed_files:
-            yield replace(_assume_placeholder(problem, pair), is_standing=True)
+            yield replace(_assume_placeholder(problem, pair), is_preexisting=True)
         else:
             prefix = "it fails with or without this change: " if problem.is_error else ""
-            is_standing = _is_untouched(problem, pair, change) and not change.has_mandatory_rules
+            is_preexisting = _is_untouched(problem, pair, change) and not change.has_mandatory_rules
             yield Diagnostic(
-                _get_reason(problem), prefix + problem.message, title, is_standing, problem.answer
+                _get_reason(problem),
+                prefix + problem.message,
+                title,
+                is_preexisting,
+                problem.answer,
             )
 
 
@@ -234,12 +238,12 @@ def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
 
 
 def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
-    """A render's notes are standing if the base has them too."""
+    """A render's notes are pre-existing if the base has them too."""
     if pair.after is None:
         return
     old_notes = pair.before.notes if pair.before else ()
     for note in pair.after.notes:
-        yield replace(note, subject=pair.source.title, is_standing=note in old_notes)
+        yield replace(note, subject=pair.source.title, is_preexisting=note in old_notes)
     old_remotes = pair.before.remotes if pair.before else frozenset()
     _, moving_versions = compare_remotes(old_remotes, pair.after.remotes)
     for note in moving_versions:
@@ -307,7 +311,7 @@ def _find_assumed_names(sources: Iterable[tuple[str, str]], change: TargetChange
 def _assume_own_source(name: str, title: str) -> Diagnostic:
     detail = f"the plan assumes that `{name}` is this repository, because its paths are here"
     answer = make_answer(repoAliases=[name])
-    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_standing=True, answer=answer)
+    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True, answer=answer)
 
 
 def _diagnose_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:

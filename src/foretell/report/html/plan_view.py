@@ -20,7 +20,7 @@ from foretell.model.summary import (
     format_target_names,
 )
 from foretell.model.versions import NewVersions
-from foretell.report.alerts import list_alerts, list_standing_facts
+from foretell.report.alerts import list_alerts, list_preexisting_facts
 from foretell.report.edits import (
     MANY_TARGETS,
     UNDEPLOYED,
@@ -133,9 +133,9 @@ class EditRow:
         return list_alerts(first, Places(first))
 
     @cached_property
-    def standing_facts(self) -> list[str]:
+    def preexisting_facts(self) -> list[str]:
         """What would be true of its targets without this change."""
-        return list_standing_facts(self.edit.targets)
+        return list_preexisting_facts(self.edit.targets)
 
     @cached_property
     def search_text(self) -> str:

@@ -22,7 +22,7 @@ from foretell.model.summary import (
     format_summary_line,
     format_target_name,
 )
-from foretell.report.alerts import list_alerts, list_standing_facts
+from foretell.report.alerts import list_alerts, list_preexisting_facts
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.baselines import describe_baselines
 from foretell.report.comparison import TargetReport
@@ -255,7 +255,7 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
         yield f"**Compared with:** {format_text(baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)
-    if about := format_about(list_standing_facts(report.targets), _MAX_ABOUT_LENGTH):
+    if about := format_about(list_preexisting_facts(report.targets), _MAX_ABOUT_LENGTH):
         yield about.rstrip()
 
 

@@ -94,7 +94,7 @@ def format_ending(outline: Outline, budget: int) -> str:
 
     Each of the first two has at most `budget` characters.
     """
-    about = format_about(outline.list_standing_facts(), budget)
+    about = format_about(outline.list_preexisting_facts(), budget)
     if answers := outline.report.answers:
         block, end = _format_answers(answers, budget), "</details>\n\n"
         if about and not answers.is_needed:

@@ -14,12 +14,14 @@ from typing import Any, Final
 
 from msgspec import inspect
 
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Evidence, SourceUse
 from foretell.reasons import Reason
 
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     Evidence: {"diagnostics": "doubts"},
     SourceUse: {"diagnostic": "obstacle"},
+    Diagnostic: {"is_preexisting": "is_standing"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 
