@@ -283,7 +283,7 @@ class Reason(StrEnum):
 
     If the target does run a newer version, [record
     that](../guides/server.md#4-record-what-is-deployed)."""
-    REMARK = "remark"
+    NOTE = "note"
     """The render differs from the deployment in a way that usually doesn't matter.
 
     `a chart gets a placeholder for a value from Secret/web/settings`

@@ -27,7 +27,7 @@ from foretell.inventory.json_schema import (
     read_docstrings,
 )
 from foretell.inventory.load.schema import InventoryModel
-from foretell.model.diagnostic import ASSUMPTIONS, REMARKS
+from foretell.model.diagnostic import ASSUMPTIONS, INFORMATIONAL
 from foretell.model.finding import Check
 from foretell.reasons import Reason
 from foretell.system.settings import PREFIX, Settings
@@ -213,9 +213,9 @@ def format_checks() -> Iterator[str]:
 def format_reasons() -> Iterator[str]:
     """Yield a section for each reason. Its docstring has a meaning, an example and advice."""
     sections = {
-        "Reasons that hide objects": [x for x in Reason if x not in ASSUMPTIONS | REMARKS],
+        "Reasons that hide objects": [x for x in Reason if x not in ASSUMPTIONS | INFORMATIONAL],
         "Reasons that are assumptions": [x for x in Reason if x in ASSUMPTIONS],
-        "Reasons that are only remarks": [x for x in Reason if x in REMARKS],
+        "Reasons that are only notes": [x for x in Reason if x in INFORMATIONAL],
     }
     descriptions = read_docstring_paragraphs(Reason)
     for title, reasons in sections.items():

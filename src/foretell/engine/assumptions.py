@@ -34,7 +34,7 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     if assumption is None:
         return response
     if assumption.kind is AssumptionKind.DEFAULT_VALUES:
-        return _remark_on_defaults(response, assumption)
+        return _add_defaults_note(response, assumption)
     if isinstance(response, Done):
         done = response
     elif response.status is Status.ERRORED and response.reason not in CRASH_REASONS:
@@ -53,7 +53,7 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     return _assume(done, assumption, context) if needs_diagnostic else response
 
 
-def _remark_on_defaults(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:
+def _add_defaults_note(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:
     """The defaults are a real use of a chart, so their errors and findings count."""
     if not (isinstance(response, Done) and response.is_affected):
         return response

@@ -92,7 +92,7 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
 class InventoryAnswers:
     """The YAML that resolves a report's diagnostics and questions, for the inventory at `path`.
 
-    Unless it `is_needed`, it only ends remarks.
+    Unless it `is_needed`, it only ends notes.
     """
 
     path: str

@@ -17,7 +17,7 @@ ASSUMPTIONS = frozenset(
     {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_ALONE, Reason.REPAIRED}
 )
 """With one of these, a change is shown, but needs review."""
-REMARKS = frozenset(
+INFORMATIONAL = frozenset(
     {
         Reason.DEFAULT_VALUES,
         Reason.ASKS_CLUSTER,
@@ -26,7 +26,7 @@ REMARKS = frozenset(
         Reason.SKIPPED_NEIGHBORS,
         Reason.BEHIND,
         Reason.NOT_DEPLOYED,
-        Reason.REMARK,
+        Reason.NOTE,
     }
 )
 """These change neither the result nor the risk. All other reasons hide a part of the deployment."""
@@ -71,7 +71,7 @@ class Diagnostic:
     @property
     def hides_objects(self) -> bool:
         """Whether a part of the deployment is missing from the plan, or can't be compared."""
-        return self.reason not in ASSUMPTIONS and self.reason not in REMARKS
+        return self.reason not in ASSUMPTIONS and self.reason not in INFORMATIONAL
 
 
 class AssumptionKind(StrEnum):

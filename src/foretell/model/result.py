@@ -411,7 +411,7 @@ def compare_remotes(
         detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
         if item not in current:
             detail += ", but can change after this plan"
-        notes.append(Diagnostic(Reason.REMARK, detail, is_preexisting=item in current))
+        notes.append(Diagnostic(Reason.NOTE, detail, is_preexisting=item in current))
     return changes, notes
 
 

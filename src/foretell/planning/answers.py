@@ -20,7 +20,7 @@ from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.model.commit import InventoryAnswers
-from foretell.model.diagnostic import REMARKS, Diagnostic, is_unknown
+from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
@@ -74,7 +74,7 @@ def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
 
     warnings = []
     for diagnostic in rollup.diagnostics:
-        may_be_cause = has_unknown_result and diagnostic.reason in REMARKS
+        may_be_cause = has_unknown_result and diagnostic.reason in INFORMATIONAL
         if diagnostic.is_assumption or may_be_cause or not diagnostic.is_preexisting:
             warnings.append(diagnostic)
     return warnings

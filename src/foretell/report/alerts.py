@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
-from foretell.model.diagnostic import REMARKS, Diagnostic, describe_diagnostics
+from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagnostics
 from foretell.model.finding import Check, Severity, is_preexisting_limit
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
@@ -25,7 +25,7 @@ from foretell.report.findings import (
     sort_lines,
 )
 from foretell.report.places import Places, format_code
-from foretell.report.rows import Remark, find_denials, find_errored_rules, find_warnings
+from foretell.report.rows import RuleNote, find_denials, find_errored_rules, find_warnings
 from foretell.report.sentences import join_objects, name_objects, reword_titles
 from foretell.text.wording import join_with_and
 
@@ -104,19 +104,19 @@ def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
 
 def _list_verdicts(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
     for find in (find_denials, find_errored_rules, find_warnings):
-        targets_by_remark = defaultdict[Remark, list[TargetRollup]](list)
+        targets_by_note = defaultdict[RuleNote, list[TargetRollup]](list)
         for rollup in targets:
-            for remark in find(rollup):
-                targets_by_remark[remark].append(rollup)
-        for remark, found in targets_by_remark.items():
-            place, rule = places.locate_applications(found), format_code(remark.subject)
-            severity = Severity.BREAKS if remark.severity == "warning" else Severity.FAILS
+            for note in find(rollup):
+                targets_by_note[note].append(rollup)
+        for note, found in targets_by_note.items():
+            place, rule = places.locate_applications(found), format_code(note.subject)
+            severity = Severity.BREAKS if note.severity == "warning" else Severity.FAILS
             if find is find_errored_rules:
-                text = f"{place}: the rule {rule} can't be evaluated: {remark.message}"
+                text = f"{place}: the rule {rule} can't be evaluated: {note.message}"
                 yield FindingLine(severity, "Error", text)
             else:
                 label = "Denied" if find is find_denials else "Warning"
-                yield FindingLine(severity, label, f"{place} by {rule}: {remark.message}")
+                yield FindingLine(severity, label, f"{place} by {rule}: {note.message}")
 
 
 def _list_errors(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
@@ -241,12 +241,12 @@ def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fin
 
 def _list_agent_notes(invocation: InvocationState) -> list[str]:
     evidence = invocation.evidence
-    remarks = [
+    informational = [
         diagnostic
         for diagnostic in evidence.diagnostics
-        if diagnostic.reason in REMARKS and not diagnostic.is_preexisting
+        if diagnostic.reason in INFORMATIONAL and not diagnostic.is_preexisting
     ]
-    notes = [*describe_diagnostics(remarks), *evidence.notes]
+    notes = [*describe_diagnostics(informational), *evidence.notes]
     if not invocation.results:  # no agent has run, and the message says why
         notes.append(invocation.message)
     return [join_notes([note]) for note in dict.fromkeys(notes) if note]

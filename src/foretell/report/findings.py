@@ -43,7 +43,7 @@ class FindingLine(NamedTuple):
 
     @property
     def tone(self) -> str:
-        """The name of its color, as for a remark."""
+        """The name of its color, as for a note."""
         return _TONES[self.severity]
 
     def __str__(self) -> str:

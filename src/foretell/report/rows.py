@@ -52,9 +52,9 @@ MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
 MAX_HIGHLIGHTS = 10
 MAX_LISTED_TARGETS = 10
-"""The maximum number of targets listed for a diff or remark. The others are only counted."""
+"""The maximum number of targets listed for a diff or note. The others are only counted."""
 MAX_ROW_MESSAGE_LENGTH = 100
-"""The maximum length of a message in a row. The remarks show it in full."""
+"""The maximum length of a message in a row. The notes show it in full."""
 
 DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})
 
@@ -399,7 +399,7 @@ def limit_parts(parts: list[CellPart], limit: int) -> list[CellPart]:
 # What rules say
 
 
-class Remark(NamedTuple):
+class RuleNote(NamedTuple):
     """What the rule `subject` says. `severity` is `denied`, `errored` or `warning`."""
 
     subject: str
@@ -407,7 +407,7 @@ class Remark(NamedTuple):
     severity: str
 
 
-def find_denials(rollup: TargetRollup) -> Iterator[Remark]:
+def find_denials(rollup: TargetRollup) -> Iterator[RuleNote]:
     """Yield each reason for which a rule denies the target."""
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.DENIED and not verdict.is_finding:
@@ -415,18 +415,18 @@ def find_denials(rollup: TargetRollup) -> Iterator[Remark]:
             suffix = f" ({note})" if note else ""
             severity = "denied" if verdict.blocks else "warning"
             for denial in verdict.denials or (Denial("no reason given"),):
-                yield Remark(verdict.rule, denial.message + suffix, severity)
+                yield RuleNote(verdict.rule, denial.message + suffix, severity)
 
 
-def find_errored_rules(rollup: TargetRollup) -> Iterator[Remark]:
+def find_errored_rules(rollup: TargetRollup) -> Iterator[RuleNote]:
     """Yield the rules that failed to evaluate."""
     for verdict in rollup.verdicts:
         if verdict.status is VerdictStatus.ERRORED:
-            yield Remark(verdict.rule, verdict.message, "errored")
+            yield RuleNote(verdict.rule, verdict.message, "errored")
 
 
-def find_warnings(rollup: TargetRollup) -> Iterator[Remark]:
+def find_warnings(rollup: TargetRollup) -> Iterator[RuleNote]:
     """Yield the warnings of rules."""
     for verdict in rollup.verdicts:
         for warning in verdict.warnings:
-            yield Remark(verdict.rule, warning, "warning")
+            yield RuleNote(verdict.rule, warning, "warning")

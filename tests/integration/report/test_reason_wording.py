@@ -411,7 +411,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             TargetBranch("main", merge_base="new", tip="new"), deployed_commit="old"
         )
     },
-    Reason.REMARK: {
+    Reason.NOTE: {
         "fails-as-upgrade": Commit(RELEASE | FAILS_AS_UPGRADE, NEW_VALUES),
         "outdated-copy": adding(application(path="charts/web"), OUTDATED_CHART),
         "secret-value": adding(

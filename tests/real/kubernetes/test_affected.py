@@ -213,7 +213,7 @@ async def test_a_parents_unknown_variable_matters_to_a_changed_child(planner: Pl
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, EDITED_CHART)
-    details = join_details(done, Reason.REMARK, "HelmRelease/default/web", preexisting=True)
+    details = join_details(done, Reason.NOTE, "HelmRelease/default/web", preexisting=True)
     assert "Secret/default/vars" in details
 
 

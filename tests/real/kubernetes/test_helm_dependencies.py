@@ -156,7 +156,7 @@ async def test_agents_warn_about_an_outdated_copy(planner: Planner, chart: str) 
         await planner.manifests(files, edits),
     ):
         for name in ("queue", "chart web", "Chart.lock"):
-            assert name in join_details(done, Reason.REMARK)
+            assert name in join_details(done, Reason.NOTE)
         assert_absent(CANARY, done.message)
 
 
@@ -180,7 +180,7 @@ async def test_an_outdated_copy_beside_a_missing_dependency_makes_the_result_unk
         await planner.manifests(files, edits),
     ):
         assert done.results[0].has_changes is has_changes
-        assert "file://" in join_details(done, Reason.REMARK)
+        assert "file://" in join_details(done, Reason.NOTE)
     edits["web/templates/new.yaml"] = "{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}"
     context = planner.make_context(files, edits, chart="web")
     changed, _ = await plan_until_done(HelmAgent(planner.tools), context)

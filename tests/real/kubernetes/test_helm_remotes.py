@@ -246,7 +246,7 @@ async def test_a_failed_upgrade_is_not_the_current_side(
     publish_release(remote, *texts, last=status)
     outcome = await run_plan(tools, make_live_config(archive))
     assert "-  a: deployed" in (get_manifest(outcome).diff or "")
-    assert re.search(f"revision 2.*{status}.*revision 1", join_details(outcome, Reason.REMARK))
+    assert re.search(f"revision 2.*{status}.*revision 1", join_details(outcome, Reason.NOTE))
 
 
 async def test_an_uninstalled_release_is_a_new_target(

@@ -106,7 +106,7 @@ async def test_only_installed_false_uninstalls(planner: Planner) -> None:
     done = await plan(planner, files, edits)
     kept = {change.name: change.is_kept for change in done.results[0].resources}
     assert kept == {"web": False, "removed": True, "skipped": True}
-    assert "removed, skipped" in join_details(done, Reason.REMARK)
+    assert "removed, skipped" in join_details(done, Reason.NOTE)
 
 
 async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> None:
@@ -316,7 +316,7 @@ async def test_templates_for_helmfile_before_version_1_are_evaluated(planner: Pl
     done = await plan(planner, {"helmfile.yaml": text}, LARGE, path="helmfile.yaml")
     assert (list_changes(done), done.message) == (["modify ConfigMap/default/web"], "")
     for name in ("helmfile.yaml", ".gotmpl"):
-        assert name in join_details(done, Reason.REMARK, preexisting=True)
+        assert name in join_details(done, Reason.NOTE, preexisting=True)
     edit = {"helmfile.yaml": text.replace("web.yaml.gotmpl", "plain.yaml"), "plain.yaml": "a: 1"}
     done = await plan(planner, {"helmfile.yaml": text}, edit, path="helmfile.yaml")
     assert done.changed_files == ("helmfile.yaml", "plain.yaml")

@@ -278,7 +278,7 @@ async def test_a_chart_that_needs_lookup_for_an_upgrade_is_still_planned(planner
     files = {**BASE, "chart/templates/check.yaml": f"{check}{{{{ end }}}}"}
     done = await planner.commit(files, make_template("a", "true"), HelmAgent, chart="chart")
     assert list_added(done) == {"a"}
-    assert "`lookup`" in join_details(done, Reason.REMARK, preexisting=True)
+    assert "`lookup`" in join_details(done, Reason.NOTE, preexisting=True)
 
 
 @pytest.mark.parametrize("helm", ["helm3", "helm4"])

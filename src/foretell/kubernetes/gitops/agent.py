@@ -240,7 +240,7 @@ class SourceAgent(KubernetesAgent[C]):
                 f"both versions are rendered from {checkout.name} as it is now: to see "
                 "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
             )
-            notes.append(Diagnostic(Reason.REMARK, detail))
+            notes.append(Diagnostic(Reason.NOTE, detail))
         if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
             detail = (
                 "the config follows the target branch, so the pull request's files aren't "

@@ -148,7 +148,7 @@ def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[D
             # The cluster may run a version of Flux that accepts it. One example is enough.
             if problem.check not in refusals:
                 detail = f"Flux would refuse {title} with or without this change: {problem.message}"
-                yield Diagnostic(Reason.REMARK, detail, title, is_preexisting=True)
+                yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
             refusals.add(problem.check)
         elif problem.is_error and not is_refused_by_flux and not change.compares_revisions:
             # Both sides have this error, but a recorded version was deployed, so it worked.

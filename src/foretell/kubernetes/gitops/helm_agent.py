@@ -178,7 +178,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         spec = DeploySpec((), side.config.namespace)
         before = await _read_text(context, ObjectSource(None, spec, pair.source.rules), text)
         if live.note:
-            after = replace(after, notes=(*after.notes, Diagnostic(Reason.REMARK, live.note)))
+            after = replace(after, notes=(*after.notes, Diagnostic(Reason.NOTE, live.note)))
         pair = SourcePair(replace(before, values=(live.values,)), after)
         return replace(pairs, pairs=[pair], has_current=True)
 

@@ -68,7 +68,7 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
     render = Render(
         source,
         problems=spec.problems,
-        notes=(*source.notes, *(Diagnostic(Reason.REMARK, text) for text in spec.notes)),
+        notes=(*source.notes, *(Diagnostic(Reason.NOTE, text) for text in spec.notes)),
         values=(spec.variables.values,) if spec.variables else (),
     )
     for part in spec.sources:
@@ -77,9 +77,7 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
         check_render_size(render.measure_bytes())
     if render.charts:
         for origin in sorted({item.source for item in spec.placeholders if item.text}):
-            note = Diagnostic(
-                Reason.REMARK, f"a chart gets a placeholder for a value from {origin}"
-            )
+            note = Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {origin}")
             render = replace(render, notes=(*render.notes, note))
     return render
 

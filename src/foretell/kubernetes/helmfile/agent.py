@@ -180,7 +180,7 @@ def _mark_abandoned(
         f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
         "uninstall a release, keep it and set `installed: false`"
     )
-    return replace(current, releases=releases), [Diagnostic(Reason.REMARK, detail)] if names else []
+    return replace(current, releases=releases), [Diagnostic(Reason.NOTE, detail)] if names else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,7 +239,7 @@ class _SourceMaker:
                 f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "
                 "assumes an older version. To upgrade, add .gotmpl to the file's name"
             )
-            notes.append(Diagnostic(Reason.REMARK, detail))
+            notes.append(Diagnostic(Reason.NOTE, detail))
         return tuple(notes)
 
 

@@ -192,9 +192,9 @@ async def _list_encrypted_files(context: RenderContext, release: Release) -> lis
 def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> Iterator[Diagnostic]:
     info = inputs.chart.info
     for text in (*inputs.chart.warnings, *rendered.notes):
-        yield Diagnostic(Reason.REMARK, text)
+        yield Diagnostic(Reason.NOTE, text)
     if release.is_install and inputs.tells_install_from_upgrade():
-        yield Diagnostic(Reason.REMARK, FIRST_UPGRADE_NOTE)
+        yield Diagnostic(Reason.NOTE, FIRST_UPGRADE_NOTE)
     if info.uses_lookup:
         detail = f"the chart {info.name} calls `lookup`, which returns nothing in a plan"
         yield Diagnostic(Reason.ASKS_CLUSTER, detail)

@@ -25,7 +25,9 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 
-STORED_REASONS: Final[Mapping[Reason, str]] = {}
+STORED_REASONS: Final[Mapping[Reason, str]] = {
+    Reason.NOTE: "remark",
+}
 _REASONS_BY_STORED_VALUE: Final = {value: reason for reason, value in STORED_REASONS.items()}
 
 _inspect_type = cache(inspect.type_info)

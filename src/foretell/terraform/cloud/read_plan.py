@@ -402,7 +402,7 @@ async def read_plan(
     diagnostics = plan_result.diagnostics
     run_link = invocation.secrets.mask(_describe_run(invocation, progress, run))
     if plan_result.result.has_changes is False and not (message or failure):
-        diagnostics += (Diagnostic(Reason.REMARK, run_link, is_preexisting=True),)
+        diagnostics += (Diagnostic(Reason.NOTE, run_link, is_preexisting=True),)
     else:
         message = "; ".join(filter(None, (message, run_link)))
 
