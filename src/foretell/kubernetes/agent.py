@@ -239,7 +239,7 @@ def compare_renders(
     expressions = {
         expression: release.owner
         for release in (proposed.releases if proposed else ())
-        for entry in release.deployer.ignored
+        for entry in release.deployer_rules.ignored
         for expression in entry.jq
     }
 

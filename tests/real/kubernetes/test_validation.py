@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.helm.config import ChartReference
@@ -112,14 +112,14 @@ class Judge:
         self,
         before: Sequence[Object],
         after: Sequence[Object],
-        deployer: Deployer | None = None,
+        deployer_rules: DeployerRules | None = None,
         isolation: Isolation | None = None,
         **facts: Any,
     ) -> list[Finding]:
         texts = ("\n---\n".join(map(json.dumps, side)) for side in (before, after))
         comparison = compare(next(texts), next(texts), CompareOptions())
         assert comparison.unmasked
-        releases = [ReleaseObjects(deployer)] if deployer else []
+        releases = [ReleaseObjects(deployer_rules)] if deployer_rules else []
         row = ComparedRow(comparison.changes, comparison.unmasked, "", releases)
         cluster = ClusterInput([row], **facts)
         review = self.runner.run(
@@ -295,19 +295,21 @@ def test_verdict(judge: Judge, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("deployer", "severity"),
+    ("deployer_rules", "severity"),
     [
         (HELM, "note"),
-        (Deployer(is_server_side=True), "fails"),
-        (Deployer(DeployTool.FLUX), "note"),
-        (Deployer(DeployTool.ARGO_CD), "note"),
-        (Deployer(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",)), "fails"),
+        (DeployerRules(is_server_side=True), "fails"),
+        (DeployerRules(DeployTool.FLUX), "note"),
+        (DeployerRules(DeployTool.ARGO_CD), "note"),
+        (DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",)), "fails"),
     ],
 )
 def test_deployer_decides_about_an_unknown_field(
-    judge: Judge, deployer: Deployer, severity: str
+    judge: Judge, deployer_rules: DeployerRules, severity: str
 ) -> None:
-    judge.expect([web()], [web(prots=[1])], [f"{severity} unknown field"], deployer=deployer)
+    judge.expect(
+        [web()], [web(prots=[1])], [f"{severity} unknown field"], deployer_rules=deployer_rules
+    )
 
 
 def test_a_newer_cluster_may_know_the_field(judge: Judge) -> None:

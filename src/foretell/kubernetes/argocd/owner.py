@@ -9,7 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER, has_cascade_finalizer
-from foretell.kubernetes.diff.releases import Deployer, DeployTool, IgnoredFields, ReleaseObjects
+from foretell.kubernetes.diff.releases import (
+    DeployerRules,
+    DeployTool,
+    IgnoredFields,
+    ReleaseObjects,
+)
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
@@ -25,18 +30,18 @@ def read_application_rules(
 ) -> ReleaseObjects:
     """Return the rules of an Application."""
     manifest = owner.value
-    deployer = make_application_deployer(get_map(manifest, "spec"), _list_finalizers(manifest))
-    return ReleaseObjects(deployer, owner=owner.title)
+    deployer_rules = make_application_rules(get_map(manifest, "spec"), _list_finalizers(manifest))
+    return ReleaseObjects(deployer_rules, owner=owner.title)
 
 
-def make_application_deployer(spec: JsonMap, finalizers: Iterable[str]) -> Deployer:
+def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> DeployerRules:
     """Return the rules of an Application with this spec and these finalizers."""
     automated = get_field(spec, "syncPolicy", "automated")
     is_automated = isinstance(automated, dict) and automated.get("enabled") is not False
     prunes = is_automated and automated.get("prune") is True
     refuses_emptying = prunes and automated.get("allowEmpty") is not True
     options = tuple(find_strings(get_field(spec, "syncPolicy", "syncOptions")))
-    return Deployer(
+    return DeployerRules(
         DeployTool.ARGO_CD,
         delay="" if is_automated else "at the next manual sync",
         no_prune="" if prunes else "until a manual sync prunes it",
@@ -59,7 +64,7 @@ def read_application_set_rules(
     no_prune = reason if policy in ("create-only", "create-update") else ""
     # Kubernetes deletes the Applications, unless a finalizer lets the controller release them.
     has_finalizer = RESOURCES_FINALIZER in _list_finalizers(manifest)
-    deployer = Deployer(
+    deployer_rules = DeployerRules(
         DeployTool.APPLICATION_SET,
         no_update=reason if policy in ("create-only", "create-delete") else "",
         no_prune=no_prune,
@@ -69,7 +74,7 @@ def read_application_set_rules(
             for rule in get_maps(spec, "ignoreApplicationDifferences")
         ),
     )
-    return ReleaseObjects(deployer, owner=owner.title)
+    return ReleaseObjects(deployer_rules, owner=owner.title)
 
 
 def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:

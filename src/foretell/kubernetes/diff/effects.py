@@ -18,7 +18,7 @@ from foretell.kubernetes.diff.identity import (
     read_group_kind,
 )
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
-from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.model.result import Effect
 
 _HOOK_REASON = "it becomes a hook"
@@ -53,28 +53,29 @@ class OwnerChange:
         return release
 
     @property
-    def deployers(self) -> list[Deployer]:
+    def applicable_rules(self) -> list[DeployerRules]:
         """The rules that may be in force when the change arrives, the proposed ones last.
 
         An owner gets new files and its own new settings independently, in either order.
         """
         if self.current and self.proposed and self.proposed.has_changed_files:
-            return [self.current.deployer, self.proposed.deployer]
-        return [self.latest.deployer]
+            return [self.current.deployer_rules, self.proposed.deployer_rules]
+        return [self.latest.deployer_rules]
 
     @property
     def suspension(self) -> str:
         """Why none of its changes are applied, or ""."""
         release = self.latest
-        if all(deployer.suspension for deployer in self.deployers):
-            return release.deployer.suspension
-        return release.hold or (release.deployer.no_emptying if release.is_empty else "")
+        if all(deployer_rules.suspension for deployer_rules in self.applicable_rules):
+            return release.deployer_rules.suspension
+        return release.hold or (release.deployer_rules.no_emptying if release.is_empty else "")
 
     @property
     def is_resumed(self) -> bool:
         """Whether it starts to apply the changes that it has held back."""
         was_suspended, is_suspended = (
-            side is not None and bool(side.deployer.suspension or side.deployer.source_suspension)
+            side is not None
+            and bool(side.deployer_rules.suspension or side.deployer_rules.source_suspension)
             for side in (self.current, self.proposed)
         )
         return was_suspended and self.proposed is not None and not (is_suspended or self.suspension)
@@ -84,14 +85,16 @@ class OwnerChange:
         """When its changes are applied, or "" for at once."""
         before, after = (self.current or self.latest).chart, self.latest.chart
         is_edited = before != after and (before.name, before.version) == (after.name, after.version)
-        if is_edited and self.latest.deployer.needs_new_chart_version:
+        if is_edited and self.latest.deployer_rules.needs_new_chart_version:
             return "when the version in Chart.yaml changes"
-        return self.latest.deployer.delay
+        return self.latest.deployer_rules.delay
 
     @property
     def releases_earlier_edits(self) -> bool:
         """Whether its chart gets the new version that all merged edits have waited for."""
-        if not (self.current and self.proposed and self.current.deployer.needs_new_chart_version):
+        if not (
+            self.current and self.proposed and self.current.deployer_rules.needs_new_chart_version
+        ):
             return False
         before, after = self.current.chart.version, self.proposed.chart.version
         return bool(before and after) and before != after
@@ -100,7 +103,7 @@ class OwnerChange:
     def renamed_part(self) -> str:
         """The part of the Helm release's identity that changes, such as "name", or ""."""
         before, after = (self.current or self.latest).identity, self.latest.identity
-        parts = ("namespace", "name", *self.latest.deployer.reinstalls_for)
+        parts = ("namespace", "name", *self.latest.deployer_rules.reinstalls_for)
         for part in parts:
             are_both_known = before[part] and after[part]
             if are_both_known and before[part] != after[part]:
@@ -110,9 +113,9 @@ class OwnerChange:
     @property
     def is_reinstalled(self) -> bool:
         """Whether its Helm release is uninstalled, because the release gets a new identity."""
-        deployer = self.latest.deployer
-        is_suspended = deployer.suspension or self.suspension
-        return self.renamed_part in deployer.reinstalls_for and not is_suspended
+        deployer_rules = self.latest.deployer_rules
+        is_suspended = deployer_rules.suspension or self.suspension
+        return self.renamed_part in deployer_rules.reinstalls_for and not is_suspended
 
     @property
     def is_deleted(self) -> bool:
@@ -129,7 +132,7 @@ class OwnerChange:
         """Whether Helm installs a release, instead of upgrading one."""
         if self.current is None or self.renamed_part:
             return True
-        return self.is_deleted and not self.current.deployer.no_cascade
+        return self.is_deleted and not self.current.deployer_rules.no_cascade
 
 
 def pair_owners(
@@ -141,7 +144,7 @@ def pair_owners(
     abandoned = {
         (release.name, release.storage_namespace): release.owner
         for release in current
-        if release.name and release.deployer.no_cascade and release.owner not in titles
+        if release.name and release.deployer_rules.no_cascade and release.owner not in titles
     }
     owners = []
     for release in proposed:
@@ -159,11 +162,11 @@ class Claim:
     owner: OwnerChange
     is_in_crds: bool = False
 
-    def read_rules(self, deployer: Deployer, manifest: KubeObject) -> ObjectRules:
+    def read_rules(self, deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
         """Return the rules for the object, with the owner's rules of one side."""
-        is_install = deployer.runs_helm and self.owner.is_install
+        is_install = deployer_rules.runs_helm and self.owner.is_install
         return read_object_rules(
-            deployer, manifest, is_install=is_install, is_in_crds=self.is_in_crds
+            deployer_rules, manifest, is_install=is_install, is_in_crds=self.is_in_crds
         )
 
 
@@ -278,16 +281,18 @@ def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction
     assert owner.current is not None
     suspension = ""
     if owner.is_deleted:
-        rules = claim.read_rules(owner.current.deployer, manifest)
+        rules = claim.read_rules(owner.current.deployer_rules, manifest)
         cause = f"its {owner.current.kind} is {owner.deletion}" if owner.current.owner else ""
         reason_to_keep = rules.no_cascade
         reason = rules.cascade_delay or cause
         suspension = owner.current.hold
     elif owner.is_reinstalled:
-        reason_to_keep = claim.read_rules(owner.latest.deployer, manifest).no_cascade
+        reason_to_keep = claim.read_rules(owner.latest.deployer_rules, manifest).no_cascade
         reason = f"the release's {owner.renamed_part} changes"
     else:
-        all_rules = [claim.read_rules(deployer, manifest) for deployer in owner.deployers]
+        all_rules = [
+            claim.read_rules(deployer_rules, manifest) for deployer_rules in owner.applicable_rules
+        ]
         rules = all_rules[-1]
         is_kept = all(item.no_prune for item in all_rules) and case.helm_move is not Effect.DELETED
         reason_to_keep = rules.no_prune if is_kept else ""
@@ -310,17 +315,19 @@ def _has_scope_again(case: ObjectCase) -> bool:
     """Return whether the object's Namespace and CRD exist afterwards."""
     if case.scope is None or case.scope.is_recreated:
         return True
-    deployers = (claim.owner.latest.deployer for claim in case.new_claims)
-    return not case.scope.kind and any(deployer.creates_namespace for deployer in deployers)
+    applicable_rules = (claim.owner.latest.deployer_rules for claim in case.new_claims)
+    return not case.scope.kind and any(
+        deployer_rules.creates_namespace for deployer_rules in applicable_rules
+    )
 
 
 def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     """Return why an owner doesn't apply the proposed object, or ""."""
     assert case.after is not None
-    owner, deployer = claim.owner, claim.owner.latest.deployer
+    owner, deployer_rules = claim.owner, claim.owner.latest.deployer_rules
     if not owner.latest.owner and len(case.new_claims) > 1:
         return "another owner deploys the configured path"
-    rules = claim.read_rules(deployer, case.after)
+    rules = claim.read_rules(deployer_rules, case.after)
     if reason := owner.suspension or rules.no_apply or (rules.no_update if exists else ""):
         return reason
     # With a delay, the change waits for a sync that somebody starts, so there is one.
@@ -329,19 +336,19 @@ def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
         return "a hook alone doesn't start a sync"
     if not (exists and case.is_ignored):
         return ""
-    if deployer.tool is not DeployTool.ARGO_CD or respects_ignored_fields(deployer):
+    if deployer_rules.tool is not DeployTool.ARGO_CD or respects_ignored_fields(deployer_rules):
         return f"its {owner.latest.kind} ignores these fields"
     # By default, a difference in ignored fields starts no sync in Argo CD. But a sync that runs
     # for another reason applies them, unless it skips the objects that look unchanged.
-    is_selective = "ApplyOutOfSyncOnly=true" in deployer.sync_options
+    is_selective = "ApplyOutOfSyncOnly=true" in deployer_rules.sync_options
     is_applied = has_sync and not is_selective
     return "" if is_applied else "ignored fields don't start a sync"
 
 
-def respects_ignored_fields(deployer: Deployer) -> bool:
+def respects_ignored_fields(deployer_rules: DeployerRules) -> bool:
     """Return whether an update of other fields leaves the ignored ones as they are."""
-    is_respected = "RespectIgnoreDifferences=true" in deployer.sync_options
-    return is_respected or deployer.tool is not DeployTool.ARGO_CD
+    is_respected = "RespectIgnoreDifferences=true" in deployer_rules.sync_options
+    return is_respected or deployer_rules.tool is not DeployTool.ARGO_CD
 
 
 def _find_replacement(case: ObjectCase) -> str:
@@ -351,11 +358,11 @@ def _find_replacement(case: ObjectCase) -> str:
     if case.helm_move is Effect.RECREATED:
         return _HOOK_REASON
     claim = case.new_claims[-1]
-    deployer = claim.owner.latest.deployer
-    old, new = (claim.read_rules(deployer, side) for side in (case.before, case.after))
+    deployer_rules = claim.owner.latest.deployer_rules
+    old, new = (claim.read_rules(deployer_rules, side) for side in (case.before, case.after))
     if new.is_sync_hook and not old.is_sync_hook:
         return _HOOK_REASON
-    applies_all = case.is_synced and "ApplyOutOfSyncOnly=true" not in deployer.sync_options
+    applies_all = case.is_synced and "ApplyOutOfSyncOnly=true" not in deployer_rules.sync_options
     if (replacement := new.replacement or old.replacement) and (case.is_changed or applies_all):
         return replacement
     return (new.force or old.force) if case.changes_immutable_field else ""

@@ -7,7 +7,7 @@ from typing import Any
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.options import IgnoreRule
-from foretell.kubernetes.diff.releases import CrdPolicy, Deployer, DeployTool, IgnoredFields
+from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool, IgnoredFields
 from foretell.text.nested import get_map
 from foretell.text.patterns import has_match
 
@@ -23,7 +23,7 @@ _REQUIREMENT = re.compile(r"(!?)\s*+([\w./-]++)\s*+(?:(==?|!=|in\b|notin\b)(.*))
 
 @dataclass(frozen=True, slots=True)
 class ObjectRules:
-    """The rules for one object. The texts are reasons, as in `Deployer`."""
+    """The rules for one object. The texts are reasons, as in `DeployerRules`."""
 
     no_apply: str = ""
     no_update: str = ""
@@ -39,31 +39,37 @@ class ObjectRules:
 
 
 def read_object_rules(
-    deployer: Deployer, manifest: KubeObject, *, is_install: bool = False, is_in_crds: bool = False
+    deployer_rules: DeployerRules,
+    manifest: KubeObject,
+    *,
+    is_install: bool = False,
+    is_in_crds: bool = False,
 ) -> ObjectRules:
     """Return the rules for an object. Its annotations add to those of its owner.
 
     `is_install` and `is_in_crds` matter only for Helm.
     """
-    match deployer.tool:
+    match deployer_rules.tool:
         case DeployTool.HELM if is_in_crds:
-            rules = _read_crd_rules(deployer.install_crds if is_install else deployer.upgrade_crds)
+            rules = _read_crd_rules(
+                deployer_rules.install_crds if is_install else deployer_rules.upgrade_crds
+            )
         case DeployTool.HELM:
-            rules = _read_helm_rules(deployer, manifest, is_install=is_install)
+            rules = _read_helm_rules(deployer_rules, manifest, is_install=is_install)
         case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
-            rules = _read_flux_rules(deployer.tool, manifest)
+            rules = _read_flux_rules(deployer_rules.tool, manifest)
         case DeployTool.ARGO_CD:
-            rules = _read_argo_rules(deployer, manifest)
+            rules = _read_argo_rules(deployer_rules, manifest)
         case DeployTool.APPLY | DeployTool.UNKNOWN:
-            rules = _read_rules_of_any_tool(deployer, manifest)
+            rules = _read_rules_of_any_tool(deployer_rules, manifest)
         case DeployTool.APPLICATION_SET:
             rules = ObjectRules()
     return replace(
         rules,
-        no_update=rules.no_update or deployer.no_update,
-        no_prune=rules.no_prune or deployer.no_prune,
-        no_cascade=rules.no_cascade or deployer.no_cascade,
-        force=rules.force or deployer.force,
+        no_update=rules.no_update or deployer_rules.no_update,
+        no_prune=rules.no_prune or deployer_rules.no_prune,
+        no_cascade=rules.no_cascade or deployer_rules.no_cascade,
+        force=rules.force or deployer_rules.force,
     )
 
 
@@ -85,7 +91,9 @@ def _read_crd_rules(policy: CrdPolicy) -> ObjectRules:
     )
 
 
-def _read_helm_rules(deployer: Deployer, manifest: KubeObject, *, is_install: bool) -> ObjectRules:
+def _read_helm_rules(
+    deployer_rules: DeployerRules, manifest: KubeObject, *, is_install: bool
+) -> ObjectRules:
     """Read hooks and the resource policy (Helm's docs, "Chart Hooks")."""
     if _HELM_HOOK not in get_map(manifest, "metadata", "annotations"):
         # `helm upgrade` needs exactly `keep`. `helm uninstall` ignores case and spaces.
@@ -98,7 +106,9 @@ def _read_helm_rules(deployer: Deployer, manifest: KubeObject, *, is_install: bo
         phase.lower().rpartition("-")[2] for phase in _split_annotation(manifest, _HELM_HOOK)
     }
     action = "install" if is_install else "upgrade"
-    runs_hooks = deployer.runs_install_hooks if is_install else deployer.runs_upgrade_hooks
+    runs_hooks = (
+        deployer_rules.runs_install_hooks if is_install else deployer_rules.runs_upgrade_hooks
+    )
     no_apply = ""
     if action in actions and not runs_hooks:
         no_apply = "hooks are disabled"
@@ -130,7 +140,7 @@ def _read_flux_rules(prefix: str, manifest: KubeObject) -> ObjectRules:
     )
 
 
-def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
+def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
     """Read the annotations in Argo CD's docs, "Sync Options", "Compare Options" and "Hooks"."""
     options = _split_annotation(manifest, "argocd.argoproj.io/sync-options")
 
@@ -138,7 +148,7 @@ def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
         option = f"{name}={value}"
         if any(item.startswith(f"{name}=") for item in options):
             return option if option in options else ""
-        return f"{option}, since Argo CD 3.4" if option in deployer.sync_options else ""
+        return f"{option}, since Argo CD 3.4" if option in deployer_rules.sync_options else ""
 
     hook_types = _split_annotation(manifest, "argocd.argoproj.io/hook")
     if hook_types == ["Skip"]:
@@ -155,7 +165,10 @@ def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
     if "IgnoreExtraneous" in _split_annotation(manifest, "argocd.argoproj.io/compare-options"):
         prune_delay = prune_delay or "at the next sync"
     # Only the annotation can force. Server-side apply refuses to, unless the object is replaced.
-    forces, replaces = "Force=true" in options, "Replace=true" in (*options, *deployer.sync_options)
+    forces, replaces = (
+        "Force=true" in options,
+        "Replace=true" in (*options, *deployer_rules.sync_options),
+    )
     is_server_side = bool(find("ServerSideApply", "true"))
     is_replaced = forces and replaces and kind not in (CRD, NAMESPACE)
     return ObjectRules(
@@ -169,25 +182,25 @@ def _read_argo_rules(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
     )
 
 
-def _read_rules_of_any_tool(deployer: Deployer, manifest: KubeObject) -> ObjectRules:
+def _read_rules_of_any_tool(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
     """Keep an object if it has the annotation of a tool that may deploy it."""
     options = _split_annotation(manifest, "argocd.argoproj.io/sync-options")
     no_prune = "Prune=false" if "Prune=false" in options else ""
     no_prune = no_prune or _read_flux_rules(DeployTool.FLUX, manifest).no_prune
     is_kept_by_helm = _get_annotation(manifest, _RESOURCE_POLICY).strip().lower() == "keep"
     no_cascade = no_prune or (_KEEP if is_kept_by_helm else "")
-    is_unknown = deployer.tool is DeployTool.UNKNOWN
+    is_unknown = deployer_rules.tool is DeployTool.UNKNOWN
     return ObjectRules(no_prune=no_cascade if is_unknown else no_prune, no_cascade=no_cascade)
 
 
 def list_ignore_rules(
-    deployer: Deployer, manifest: KubeObject, jq_filters: JqFilters
+    deployer_rules: DeployerRules, manifest: KubeObject, jq_filters: JqFilters
 ) -> Iterator[IgnoreRule]:
     """Yield the rules for the fields that the owner ignores in an object.
 
     A jq expression that `jq_filters` lacks ignores nothing.
     """
-    for entry in deployer.ignored:
+    for entry in deployer_rules.ignored:
         if _is_selected(entry, manifest):
             # For Flux and Argo CD, `*` in a pointer is an ordinary key.
             yield IgnoreRule(tuple(item for item in entry.pointers if "*" not in item.split("/")))

@@ -30,7 +30,7 @@ from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.object_rules import JqFilters, list_ignore_rules
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import (
-    Deployer,
+    DeployerRules,
     DeployTool,
     ReleaseObjects,
     find_release_moves,
@@ -44,7 +44,7 @@ from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
 
-_UNKNOWN_OWNER = OwnerChange(*[ReleaseObjects(Deployer(DeployTool.UNKNOWN))] * 2)
+_UNKNOWN_OWNER = OwnerChange(*[ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))] * 2)
 _ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
 
 
@@ -68,8 +68,8 @@ class Owners:
             owner: find_moves(owner.current, owner.proposed)
             for owner in self.changes
             if owner.current and owner.proposed
-            if owner.current.deployer.runs_helm and owner.proposed.deployer.runs_helm
-            if not (owner.is_install and owner.proposed.deployer.reinstalls_for)
+            if owner.current.deployer_rules.runs_helm and owner.proposed.deployer_rules.runs_helm
+            if not (owner.is_install and owner.proposed.deployer_rules.reinstalls_for)
         }
         moves = self._moves.values()
         self.entering = {key for item in moves for key in item.entering_release}
@@ -128,7 +128,7 @@ class Owners:
                 text
                 for owner, moves in self._moves.items()
                 if not owner.suspension
-                for text in moves.make_warnings(owner.latest.deployer)
+                for text in moves.make_warnings(owner.latest.deployer_rules)
             ),
             *_describe_objects(predictions, diffs),
         ]
@@ -152,13 +152,13 @@ class Owners:
         )
         if not (change and is_changed and before and after):
             return _OwnedObject(diff, case)
-        deployer = case.new_claims[-1].owner.latest.deployer
-        compared = remove_ignored_fields(diff.unmasked, deployer, self._jq_filters)
+        deployer_rules = case.new_claims[-1].owner.latest.deployer_rules
+        compared = remove_ignored_fields(diff.unmasked, deployer_rules, self._jq_filters)
         ignored, immutable = list[FieldPath](), change.immutable_fields
         if compared is not diff.unmasked:
             remaining = set(find_differences(compared.before, compared.after))
             case = replace(case, is_ignored=not remaining)
-            if remaining and respects_ignored_fields(deployer):
+            if remaining and respects_ignored_fields(deployer_rules):
                 paths = find_differences(diff.unmasked.before, diff.unmasked.after)
                 ignored = [path for path in paths if not _overlaps(path, remaining)]
                 immutable = tuple(
@@ -170,9 +170,9 @@ class Owners:
         return _OwnedObject(diff, case, ignored, immutable)
 
 
-def remove_ignored_fields(pair: Pair, deployer: Deployer, jq_filters: JqFilters) -> Pair:
+def remove_ignored_fields(pair: Pair, deployer_rules: DeployerRules, jq_filters: JqFilters) -> Pair:
     """Return the pair without the differences that the owner ignores, or else the same pair."""
-    rules = tuple(list_ignore_rules(deployer, pair.after, jq_filters)) if pair.after else ()
+    rules = tuple(list_ignore_rules(deployer_rules, pair.after, jq_filters)) if pair.after else ()
     filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, rules)
     if not filtered.has_ignored_changes:
         return pair
@@ -217,7 +217,7 @@ class _Claims:
     def read_crds(self, keys: Collection[ObjectKey]) -> None:
         """Find out which of these CRDs come from a chart's `crds/` folder."""
         for owner, release in self._releases.items():
-            if release.deployer.runs_helm:
+            if release.deployer_rules.runs_helm:
                 self._unmanaged_crds[owner] = find_unmanaged_crds(release, keys)
 
     def find(self, identity: Identity) -> list[Claim]:
@@ -292,7 +292,7 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
     before, after, title = owner.current, owner.proposed, owner.proposed.owner
     if owner.renamed_part:
         yield _describe_new_identity(before, after, owner.renamed_part)
-    if after.is_recreated and not before.deployer.no_cascade:
+    if after.is_recreated and not before.deployer_rules.no_cascade:
         yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
     if owner.releases_earlier_edits:
         yield (
@@ -301,10 +301,10 @@ def _describe_owner(owner: OwnerChange) -> Iterator[str]:
         )
     if owner.is_resumed:
         yield _describe_resumption(title)
-    elif after.deployer.suspension and not owner.suspension:
+    elif after.deployer_rules.suspension and not owner.suspension:
         yield f"{title} may apply this change before it's suspended: suspend it first"
-    is_argo = after.deployer.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
-    if is_argo and before.deployer.no_prune and not after.deployer.no_prune:
+    is_argo = after.deployer_rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
+    if is_argo and before.deployer_rules.no_prune and not after.deployer_rules.no_prune:
         yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
 
 
@@ -318,7 +318,7 @@ def _describe_new_identity(before: ReleaseObjects, after: ReleaseObjects, part: 
         subject = f"the {part} of release {after.name}"
         old, new = before.identity[part], after.identity[part]
     effect = "Flux uninstalls the old release, which deletes all its objects"
-    if not after.deployer.reinstalls_for:
+    if not after.deployer_rules.reinstalls_for:
         effect = (
             "Helm installs a second release, and refuses objects that the old one owns. "
             "Uninstalling the old one deletes all its objects"

@@ -56,7 +56,7 @@ class IgnoredFields:
 
 
 @dataclass(frozen=True, slots=True)
-class Deployer:
+class DeployerRules:
     """The rules of an owner. The defaults describe `helm upgrade --install`.
 
     A text is a reason that reports show, and is "" if the rule doesn't apply.
@@ -106,8 +106,8 @@ class Deployer:
         return self.tool is DeployTool.HELM
 
 
-HELM = Deployer()
-APPLY = Deployer(DeployTool.APPLY)
+HELM = DeployerRules()
+APPLY = DeployerRules(DeployTool.APPLY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,14 +201,14 @@ def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVer
 class ReleaseObjects:
     """An owner and its objects, on one side. Both sides have the same `owner`, such as a title.
 
-    `text` is a YAML stream. It's needed if `deployer` runs Helm, or if the side has several owners
-    and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:` comments, or
-    passed in `crds_folder`. `namespace` is the default namespace. `name` is `NAMESPACE/NAME` of a
-    Helm release, if known. `chart` is set only if Helm installs it. `charts` has all that are
-    rendered, also by Argo CD or kustomize.
+    `text` is a YAML stream. It's needed if `deployer_rules` runs Helm, or if the side has several
+    owners and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:`
+    comments, or passed in `crds_folder`. `namespace` is the default namespace. `name` is
+    `NAMESPACE/NAME` of a Helm release, if known. `chart` is set only if Helm installs it. `charts`
+    has all that are rendered, also by Argo CD or kustomize.
     """
 
-    deployer: Deployer
+    deployer_rules: DeployerRules
     text: str = field(default="", repr=False)
     crds_folder: str = field(default="", repr=False)
     namespace: str = ""
@@ -233,7 +233,7 @@ class ReleaseObjects:
     def kind(self) -> str:
         """The owner's kind, for messages."""
         kind, separator, _ = self.owner.partition("/")
-        return kind if separator else "release" if self.deployer.runs_helm else "deployment"
+        return kind if separator else "release" if self.deployer_rules.runs_helm else "deployment"
 
     @property
     def identity(self) -> dict[str, str]:
@@ -253,11 +253,11 @@ def find_release_moves(
     """Yield each member that a Helm release gets from another, with the old and the new release."""
     old_releases = defaultdict[Identity, dict[str, ReleaseObjects]](dict)
     for release in current:
-        if release.deployer.runs_helm:
+        if release.deployer_rules.runs_helm:
             for identity in release.members or ():
                 old_releases[identity][release.name] = release
     for release in proposed:
-        if release.deployer.runs_helm:
+        if release.deployer_rules.runs_helm:
             for identity in release.members or ():
                 previous = old_releases.get(identity)
                 if previous and release.name not in previous:

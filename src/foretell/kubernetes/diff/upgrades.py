@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import Deployer, ReleaseObjects, split_crds_folder
+from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, split_crds_folder
 from foretell.model.result import format_object_title
 
 _CRD = "CustomResourceDefinition"
@@ -53,7 +53,7 @@ class ReleaseMoves:
     may_block_upgrade: frozenset[ObjectKey]
     """The `entering_release` objects that are probably still in the cluster."""
 
-    def make_warnings(self, deployer: Deployer) -> Iterator[str]:
+    def make_warnings(self, deployer_rules: DeployerRules) -> Iterator[str]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
         if self.deleted:
             yield (
@@ -65,10 +65,10 @@ class ReleaseMoves:
                 f"the hook {_join_titles(self.conflicting)} already exists, so the upgrade fails "
                 "unless it uses Helm 4's server-side apply. Don't turn this object into a hook"
             )
-        if self.may_block_upgrade and not deployer.takes_ownership:
+        if self.may_block_upgrade and not deployer_rules.takes_ownership:
             yield (
                 f"Helm refuses the upgrade if {_join_titles(self.may_block_upgrade)} already "
-                f"exists, because it was not part of the release: {deployer.ownership_hint}"
+                f"exists, because it was not part of the release: {deployer_rules.ownership_hint}"
             )
 
 
@@ -158,7 +158,7 @@ def find_moves(current: ReleaseObjects, proposed: ReleaseObjects) -> ReleaseMove
     # For each object that moves out of the release, `originals` has the old, managed object, and
     # `successors` has the hook or `crds/` object that takes its place.
     originals = _find_managed_only_in(before, after, unmanaged_after.keys() - unmoved)
-    are_disabled = not proposed.deployer.runs_upgrade_hooks
+    are_disabled = not proposed.deployer_rules.runs_upgrade_hooks
     successors = {key: replace(unmanaged_after[key], is_disabled=are_disabled) for key in originals}
     conflicting = {
         key for key in originals if _conflicts_with_hook(originals[key], successors[key])

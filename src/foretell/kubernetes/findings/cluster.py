@@ -144,15 +144,15 @@ class ClusterObject:
     @property
     def is_applied_client_side(self) -> bool | None:
         """Whether its deployer uses client-side apply, or None if that is unknown."""
-        deployer = self.release.deployer if self.release else APPLY
-        if deployer.tool is not DeployTool.ARGO_CD:
-            return None if deployer.tool in (DeployTool.APPLY, DeployTool.UNKNOWN) else False
+        deployer_rules = self.release.deployer_rules if self.release else APPLY
+        if deployer_rules.tool is not DeployTool.ARGO_CD:
+            return None if deployer_rules.tool in (DeployTool.APPLY, DeployTool.UNKNOWN) else False
         return not any(x in self.sync_options for x in ("ServerSideApply=true", "Replace=true"))
 
     @property
     def sync_options(self) -> str:
         """The options of Argo CD that the object and its Application have, as one text."""
-        options = self.release.deployer.sync_options if self.release else ()
+        options = self.release.deployer_rules.sync_options if self.release else ()
         return f"{options} {self.annotations.get(_SYNC_OPTIONS)}"
 
     @property

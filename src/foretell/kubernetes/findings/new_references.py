@@ -72,7 +72,7 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         message = f"{item} {link.verb} {target}, which the manifests don't have"
         if meant:
             message += f". They have {'/'.join(filter(None, meant))}"
-        is_followed = item.release and item.release.deployer.tool is DeployTool.FLUX
+        is_followed = item.release and item.release.deployer_rules.tool is DeployTool.FLUX
         is_certain = (
             link.verb == "depends on" and is_followed and not cluster.input.has_render_problems
         )

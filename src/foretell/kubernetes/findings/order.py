@@ -61,15 +61,17 @@ def _is_added(cluster: Transition, link: Link, target: ClusterObject) -> bool:
 def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] | None:
     """Return an object's phase and its weight or wave, or None if the deployer has no order."""
     release, annotations = workload.release, item.annotations
-    tool = release.deployer.tool if release else DeployTool.UNKNOWN
+    tool = release.deployer_rules.tool if release else DeployTool.UNKNOWN
     hooks = str(annotations.get("helm.sh/hook", ""))
     weight = annotations.get("helm.sh/hook-weight")
     if tool is DeployTool.HELM:
         assert release
         assert workload.row
         is_upgrade = any(old.owner == release.owner for old in workload.row.current_releases)
-        deployer = release.deployer
-        if not (deployer.runs_upgrade_hooks if is_upgrade else deployer.runs_install_hooks):
+        deployer_rules = release.deployer_rules
+        if not (
+            deployer_rules.runs_upgrade_hooks if is_upgrade else deployer_rules.runs_install_hooks
+        ):
             return None
         action = "upgrade" if is_upgrade else "install"
         pre, post = [f"pre-{action}"], [f"post-{action}"]
@@ -133,7 +135,7 @@ def _find_crd_source(
         return next((other for other in installers if _may_install(cluster, other, group)), None)
     if crd.release is None:
         return None
-    if crd.release is item.release and crd.release.deployer.runs_helm and _is_template(crd):
+    if crd.release is item.release and crd.release.deployer_rules.runs_helm and _is_template(crd):
         return crd
     return next((other for other in installers if other.identity.title == crd.release.owner), None)
 
@@ -141,10 +143,10 @@ def _find_crd_source(
 def _needs_crd_first(item: ClusterObject) -> bool:
     """Return whether the deployer applies nothing as long as the object's kind is unknown."""
     assert item.release
-    deployer = item.release.deployer
-    if deployer.tool is DeployTool.ARGO_CD:
+    deployer_rules = item.release.deployer_rules
+    if deployer_rules.tool is DeployTool.ARGO_CD:
         return "SkipDryRunOnMissingResource=true" not in item.sync_options
-    return deployer.tool is DeployTool.FLUX or (deployer.runs_helm and not item.is_hook)
+    return deployer_rules.tool is DeployTool.FLUX or (deployer_rules.runs_helm and not item.is_hook)
 
 
 def _is_template(crd: ClusterObject) -> bool:

@@ -181,7 +181,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
     for item in cluster.declared:
         release = item.release
         is_stored = item.identity.kind != "CustomResourceDefinition"  # it may be in a subchart
-        if item.row and is_stored and (release is None or release.deployer.runs_helm):
+        if item.row and is_stored and (release is None or release.deployer_rules.runs_helm):
             releases[release.owner if release else None].append(item)
     for owner, items in releases.items():
         changed = next(filter(cluster.is_changed, items), None)
@@ -201,7 +201,10 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
 
 def asks_for_recreation(item: ClusterObject) -> bool:
     """Return whether an annotation makes some tool recreate an object whose deployer is unknown."""
-    if item.release and item.release.deployer.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
+    if item.release and item.release.deployer_rules.tool not in (
+        DeployTool.APPLY,
+        DeployTool.UNKNOWN,
+    ):
         return False  # the change's effect accounts for it
     options = str(item.annotations.get("argocd.argoproj.io/sync-options"))
     is_forced = str(item.annotations.get("kustomize.toolkit.fluxcd.io/force")).lower() == "enabled"

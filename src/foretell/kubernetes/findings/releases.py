@@ -53,13 +53,13 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
         refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
         for identity, old, new in _list_moves(cluster, row):
             item = cluster.after.objects.get(identity)
-            if item is None or item.is_hook or new.deployer.takes_ownership:
+            if item is None or item.is_hook or new.deployer_rules.takes_ownership:
                 continue
             if _is_in_crds_folder(identity, new) or _is_uninstalled(old, row):
                 continue
             if _is_given_up_first(identity, old, new, row):
                 continue
-            refused[old.name, new.name, new.deployer.ownership_hint].append(item)
+            refused[old.name, new.name, new.deployer_rules.ownership_hint].append(item)
         for (old_name, new_name, hint), items in refused.items():
             message = (
                 f"Helm refuses to install {join_objects(items)} with the release `{new_name}`, "
@@ -101,7 +101,7 @@ def _is_given_up_first(
     """Return whether the old release deletes the object in an upgrade that comes first."""
     upgraded = next((release for release in row.releases if release.name == old.name), None)
     is_dropped = upgraded is not None and identity not in (upgraded.members or ())
-    return is_dropped and old.identity["name"] in new.deployer.runs_after
+    return is_dropped and old.identity["name"] in new.deployer_rules.runs_after
 
 
 def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:
@@ -110,7 +110,7 @@ def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:
     owner = next(
         owner for owner in owners if owner.current and owner.current.owner == release.owner
     )
-    return owner.is_reinstalled or (owner.is_deleted and not release.deployer.no_cascade)
+    return owner.is_reinstalled or (owner.is_deleted and not release.deployer_rules.no_cascade)
 
 
 def _map_owners(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:

@@ -39,7 +39,7 @@ def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
         if lost := [f"`{path}`" for path in new.unknown_values if old and path in old.known_values]:
             message = f"{name} no longer has the value {join_names(lost)}"
             yield upgrade.report(Check.UNKNOWN_VALUES, message)
-        if old and release.deployer.runs_helm and new.reads_more_than(old):
+        if old and release.deployer_rules.runs_helm and new.reads_more_than(old):
             message = f"{name} starts to ask the cluster what to render"
             yield upgrade.report(Check.ASKS_CLUSTER, message)
 

@@ -12,7 +12,7 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import (
     CrdPolicy,
-    Deployer,
+    DeployerRules,
     DeployTool,
     IgnoredFields,
     ReleaseObjects,
@@ -37,7 +37,7 @@ def read_kustomization_rules(
     no_cascade = "" if policy in ("Delete", "WaitForTermination") else no_prune
     if policy == "Orphan":
         no_cascade = "its Kustomization has deletionPolicy: Orphan"
-    deployer = Deployer(
+    deployer_rules = DeployerRules(
         DeployTool.FLUX,
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, owner.namespace, objects),
@@ -46,7 +46,7 @@ def read_kustomization_rules(
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
     )
-    return ReleaseObjects(deployer, owner=owner.title)
+    return ReleaseObjects(deployer_rules, owner=owner.title)
 
 
 def _read_ignore_rule(rule: Spec) -> IgnoredFields:
@@ -68,8 +68,10 @@ def read_resource_set_rules(
         str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
     )
     suspension = "its ResourceSet is suspended" if is_disabled else ""
-    deployer = Deployer(DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension)
-    return ReleaseObjects(deployer, owner=owner.title)
+    deployer_rules = DeployerRules(
+        DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension
+    )
+    return ReleaseObjects(deployer_rules, owner=owner.title)
 
 
 def read_helm_release_rules(
@@ -87,7 +89,7 @@ def read_helm_release_rules(
     # See `ReleaseTargetChanged` in helm-controller's internal/action/verify.go.
     keeps_release = upgrade.get("chartNameChangeStrategy") == "InPlaceUpdate"
     identity = ("namespace", "name", "storage namespace", *(() if keeps_release else ("chart",)))
-    deployer = replace(
+    deployer_rules = replace(
         read_crd_policies(spec),
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, owner.namespace, objects),
@@ -101,7 +103,7 @@ def read_helm_release_rules(
     )
     namespace = spec.get("targetNamespace") or owner.namespace
     return ReleaseObjects(
-        deployer,
+        deployer_rules,
         name=f"{namespace}/{read_release_name(owner, spec)}",
         owner=owner.title,
         storage_namespace=str(spec.get("storageNamespace") or owner.namespace),
@@ -119,7 +121,7 @@ def read_release_name(owner: RenderedObject, spec: Spec) -> str:
     return name
 
 
-def read_crd_policies(spec: Spec) -> Deployer:
+def read_crd_policies(spec: Spec) -> DeployerRules:
     """Return the rules of a HelmRelease that its render depends on. Raises AgentRejected."""
 
     def read(action: str) -> CrdPolicy:
@@ -131,7 +133,7 @@ def read_crd_policies(spec: Spec) -> Deployer:
             expected = ", ".join(CrdPolicy)
             raise AgentRejected(f"spec.{action}.crds: expected one of {expected}") from None
 
-    return Deployer(install_crds=read("install"), upgrade_crds=read("upgrade"))
+    return DeployerRules(install_crds=read("install"), upgrade_crds=read("upgrade"))
 
 
 def _get_source_reference(spec: Spec) -> Spec:

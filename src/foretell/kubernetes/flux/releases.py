@@ -23,7 +23,7 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     actions = spec.get_map("install"), spec.get_map("upgrade")
     post_renderers = [entry.get_map("kustomize").value for entry in spec.get_maps("postRenderers")]
     strategy = spec.get_choice("postRenderStrategy", "nohooks", "combined", "separate")
-    deployer = read_crd_policies(spec.value)
+    deployer_rules = read_crd_policies(spec.value)
     release = Release(
         chart=chart,
         name=read_release_name(owner, spec.value),
@@ -31,10 +31,11 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
         values=(values.values,),
         default_values=files,
         ignores_missing_files=chart_spec.get_bool("ignoreMissingValuesFiles"),
-        includes_crds={deployer.install_crds, deployer.upgrade_crds} != {CrdPolicy.SKIP},
+        includes_crds={deployer_rules.install_crds, deployer_rules.upgrade_crds}
+        != {CrdPolicy.SKIP},
         skips_tests=not spec.get_map("test").get_bool("enable"),
         skips_schema_validation=any(item.get_bool("disableSchemaValidation") for item in actions),
-        deployer=deployer,
+        deployer_rules=deployer_rules,
         post_renderers=tuple(filter(None, post_renderers)),
         post_renders_hooks=strategy != "nohooks",
     )

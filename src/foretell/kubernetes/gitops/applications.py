@@ -185,7 +185,7 @@ def list_releases(
             templates, crds = groups[release.owner, False], groups[release.owner, True]
             yield replace(
                 release,
-                text=join_documents(templates) if release.deployer.runs_helm else "",
+                text=join_documents(templates) if release.deployer_rules.runs_helm else "",
                 crds_folder=join_documents(crds),
                 members=tuple(item.identity for item in (*templates, *crds)),
             )

@@ -89,7 +89,7 @@ def _follow(pairs: SourcePairs) -> Cascade:
     installs = set()
     for cluster in {cluster for cluster, _ in after}:
         for owner in pair_owners(_select(before, cluster), _select(after, cluster)):
-            if owner.proposed and owner.proposed.deployer.runs_helm and owner.is_install:
+            if owner.proposed and owner.proposed.deployer_rules.runs_helm and owner.is_install:
                 installs.add((cluster, owner.proposed.owner))
     return Cascade(before, after, follower.scopes, frozenset(disturbed), frozenset(installs))
 
@@ -182,9 +182,9 @@ class _Follower:
         if withheld and (all(inputs) or current is None):
             return OwnerChange(current, replace(proposed, hold=withheld))
         delay = f"only in part, because {withheld}" if withheld else prediction.reason
-        delay = proposed.deployer.delay or delay
+        delay = proposed.deployer_rules.delay or delay
         return OwnerChange(
-            current, replace(proposed, deployer=replace(proposed.deployer, delay=delay))
+            current, replace(proposed, deployer_rules=replace(proposed.deployer_rules, delay=delay))
         )
 
     def _follow_removal(self, release: ReleaseObjects, effect: Effect) -> ReleaseObjects:
@@ -195,7 +195,7 @@ class _Follower:
             return replace(release, hold=f"the change of its {release.kind} isn't applied")
         has_moved = release.owner in self._titles
         reason = "its destination changes" if has_moved else f"its {release.kind} stays"
-        return replace(release, deployer=replace(release.deployer, no_cascade=reason))
+        return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
 
     def _list_changed_inputs(
         self, owner: OwnerChange, manifest: RenderedObject, prediction: Prediction
@@ -204,8 +204,8 @@ class _Follower:
         release = owner.latest
         # A source has to fetch the commit that suspends it.
         sides = filter(None, (owner.current, owner.proposed))
-        is_frozen = owner.current and all(side.deployer.source_suspension for side in sides)
-        source_suspension = release.deployer.source_suspension if is_frozen else ""
+        is_frozen = owner.current and all(side.deployer_rules.source_suspension for side in sides)
+        source_suspension = release.deployer_rules.source_suspension if is_frozen else ""
         if prediction.effect is Effect.NOT_APPLIED:
             yield f"the change of its {release.kind} isn't applied"
         elif prediction.effect is not Effect.NONE:
@@ -247,8 +247,8 @@ class _Follower:
         after = new[-1].value if new else None
         case = ObjectCase(before, after, old_claims, new_claims, not is_equal(before, after))
         if before and after and case.is_changed:
-            deployer = new_claims[-1].owner.latest.deployer
-            pair = remove_ignored_fields(Pair(item.identity, before, after), deployer, {})
+            deployer_rules = new_claims[-1].owner.latest.deployer_rules
+            pair = remove_ignored_fields(Pair(item.identity, before, after), deployer_rules, {})
             case = replace(case, is_ignored=is_equal(pair.before, pair.after))
         return decide_effect(replace(case, scope=scope))
 
@@ -265,7 +265,10 @@ def _read_rules(render: Render) -> ReleaseObjects:
         chart = render.charts[0]
         if render.source.owner is None:  # the user's own helm deploys it
             rules = replace(
-                rules, deployer=replace(rules.deployer, is_server_side=chart.is_rendered_by_helm_4)
+                rules,
+                deployer_rules=replace(
+                    rules.deployer_rules, is_server_side=chart.is_rendered_by_helm_4
+                ),
             )
         return replace(rules, chart=chart)
     if release and isinstance(release.chart, RemoteChart):

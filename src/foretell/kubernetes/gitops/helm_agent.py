@@ -150,7 +150,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             (*map(GitPath, config.values_files), config.values),
             # A live release has the tests among its hooks, and `helm test` would get past a rule.
             skips_tests=config.kubeconfig is None and not side.context.has_mandatory_rules,
-            deployer=HELM,
+            deployer_rules=HELM,
             is_installed_by_ci=True,
             has_variants=side.context.has_mandatory_rules,
             pulls_dependencies=self.tools.settings.allows_unlisted_sources,

@@ -88,7 +88,7 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
                 helm.release_name,
                 config.namespace,
                 (*map(GitPath, helm.values_files), helm.values),
-                deployer=HELM,
+                deployer_rules=HELM,
                 is_installed_by_ci=True,
             )
         values = {name: str(value) for name, value in config.substitute.items()}

@@ -70,7 +70,7 @@ class ObjectSource:
         """Its release, if Helm itself installs it."""
         if isinstance(self.spec, DeploySpec):
             for part in self.spec.sources:
-                if isinstance(part, Release) and part.deployer.runs_helm:
+                if isinstance(part, Release) and part.deployer_rules.runs_helm:
                     return part
         return None
 

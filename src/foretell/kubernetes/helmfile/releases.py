@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
-from foretell.kubernetes.diff.releases import HELM, Deployer, ReleaseObjects
+from foretell.kubernetes.diff.releases import HELM, DeployerRules, ReleaseObjects
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.helmfile.cli import Build
@@ -111,7 +111,7 @@ class HelmfileRelease:
 
     owner: RenderedObject
     context: str
-    deployer: Deployer
+    deployer_rules: DeployerRules
     spec: DeploySpec | UnknownPart | None = None
     inputs: Mapping[str, Any] = field(default_factory=dict, repr=False)
     unknown_parts: tuple[UnknownPart, ...] = ()
@@ -125,12 +125,14 @@ class HelmfileRelease:
     def rules(self) -> ReleaseObjects:
         """How its objects are deployed."""
         name = f"{self.owner.namespace}/{self.owner.name}"
-        return ReleaseObjects(self.deployer, name=name, owner=self.owner.title)
+        return ReleaseObjects(self.deployer_rules, name=name, owner=self.owner.title)
 
     def abandon(self) -> Self:
         """Return the release as one that helmfile leaves in the cluster."""
-        deployer = replace(self.deployer, no_cascade="helmfile no longer manages its release")
-        return replace(self, deployer=deployer, unknown_parts=())
+        deployer_rules = replace(
+            self.deployer_rules, no_cascade="helmfile no longer manages its release"
+        )
+        return replace(self, deployer_rules=deployer_rules, unknown_parts=())
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +204,7 @@ def _make_part(
     return UnknownPart(problem, paths)
 
 
-def _read_deployer(fields: Fields) -> Deployer:
+def _read_deployer_rules(fields: Fields) -> DeployerRules:
     hint = "set takeOwnership on the release"
     return replace(
         HELM,
@@ -269,7 +271,9 @@ class _Translator:
             "helmfile", "Release", namespace, fields.get_str("name"), "", {}, self.state.file
         )
         context = state.get_str("kubeContext") or fields.get_str("kubeContext")
-        release = HelmfileRelease(replace(owner, owners=("",)), context, _read_deployer(fields))
+        release = HelmfileRelease(
+            replace(owner, owners=("",)), context, _read_deployer_rules(fields)
+        )
         if fields.value.get("installed") is False:
             return release
         parts = list(self.read_hooks(fields))
@@ -363,7 +367,7 @@ class _Translator:
             includes_crds=not (fields.get_bool("skipCRDs") or "--skip-crds" in options),
             skips_hooks="--no-hooks" in options,
             capabilities=fields.pick("kubeVersion", "apiVersions"),
-            deployer=_read_deployer(fields),
+            deployer_rules=_read_deployer_rules(fields),
         )
 
     def _find_chart(self, chart: str, version: str) -> GitPath | RemoteChart:

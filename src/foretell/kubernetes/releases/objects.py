@@ -96,7 +96,7 @@ def _read_documents(
     # If both folders have a CRD, the template wins.
     in_templates = {key for key in map(_get_kind_and_name, templates) if key[0] == CRD[1]}
     objects = [
-        (value, release.deployer.runs_helm)
+        (value, release.deployer_rules.runs_helm)
         for value in crds
         if release.includes_crds and _get_kind_and_name(value) not in in_templates
     ]

@@ -128,7 +128,7 @@ class _PlaceholderSearch:
     async def _add_missing_values(self, error: ChartError) -> bool:
         """Add placeholders for the values that an error may be about. Return False if none is."""
         # No controller passes a value with `--set`, but a job that runs helm may.
-        is_missing_for_controller = error.failure.nil_path and self._release.deployer != HELM
+        is_missing_for_controller = error.failure.nil_path and self._release.deployer_rules != HELM
         if is_missing_for_controller or len(self._problems) >= _MAX_PLACEHOLDERS:
             return False
 

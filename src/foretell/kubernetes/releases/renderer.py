@@ -130,7 +130,7 @@ async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
     apis: tuple[str, ...] = ()
     if context.cluster_apis is not None:
         apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
-    is_upgrade = release.deployer.runs_helm and not release.is_install
+    is_upgrade = release.deployer_rules.runs_helm and not release.is_install
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
 
 

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Any, Protocol, Self
 
 from foretell.errors import AgentRejected, ForetellError, NotRenderable
-from foretell.kubernetes.diff.releases import APPLY, Deployer
+from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.unrendered import strip_positions
 from foretell.reasons import Reason
@@ -275,7 +275,7 @@ class Release:
     is_marked_for_kustomize: bool = False
     """Whether its objects get the annotation by which kustomize recognizes Helm's output."""
     capabilities: Mapping[str, Any] = field(default_factory=dict)
-    deployer: Deployer = APPLY
+    deployer_rules: DeployerRules = APPLY
     is_install: bool = False
     """Whether a deployer that runs Helm installs it. Other deployers always render an install."""
     has_variants: bool = False

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from tests.support.kubernetes.findings import compare_row, find, make, summarize
@@ -81,7 +81,7 @@ def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
     ],
 )
 def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
-    release = ReleaseObjects(Deployer(DeployTool.ARGO_CD), owner="Application/shop")
+    release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), owner="Application/shop")
     row = compare_row([], [added], releases=[release])
     cluster = ClusterInput([row], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected

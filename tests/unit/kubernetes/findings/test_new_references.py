@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.surroundings import Topic
 from foretell.kubernetes.findings.table import run_checks
@@ -51,7 +51,7 @@ def test_new_reference(existing: list[KubeObject], added: KubeObject, expected: 
 
 @pytest.mark.parametrize(("has_render_problems", "expected"), [(False, BREAKS), (True, NOTE)])
 def test_new_dependency(has_render_problems: bool, expected: list[str]) -> None:
-    releases = [ReleaseObjects(Deployer(DeployTool.FLUX))]
+    releases = [ReleaseObjects(DeployerRules(DeployTool.FLUX))]
     row = compare_row([flux("shop")], [flux("shop", "queue")], releases=releases)
     assert (
         summarize(run_checks(ClusterInput([row], has_render_problems=has_render_problems))[""])

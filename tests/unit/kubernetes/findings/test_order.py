@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_kind
-from foretell.kubernetes.diff.releases import HELM, Deployer, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from tests.support.kubernetes.findings import compare_row, make, summarize
 
-ARGO, FLUX = Deployer(DeployTool.ARGO_CD), Deployer(DeployTool.FLUX)
+ARGO, FLUX = DeployerRules(DeployTool.ARGO_CD), DeployerRules(DeployTool.FLUX)
 HOOK, WEIGHT, WAVE = "helm.sh/hook", "helm.sh/hook-weight", "argocd.argoproj.io/sync-wave"
 BREAKS = ["breaks wrong-order"]
 OPERATOR = make("helm.toolkit.fluxcd.io/v2/HelmRelease", "zoo-operator")
@@ -30,16 +30,18 @@ def check(
     return summarize(run_checks(ClusterInput([row])).get("", ()))
 
 
-def owning(deployer: Deployer, owner: str, *objects: KubeObject, **fields: Any) -> ReleaseObjects:
+def owning(
+    deployer_rules: DeployerRules, owner: str, *objects: KubeObject, **fields: Any
+) -> ReleaseObjects:
     members = (
         Identity(*read_group_kind(item), "" if item is CRD else "app", item["metadata"]["name"])
         for item in objects
     )
-    return ReleaseObjects(deployer, owner=owner, members=tuple(members), **fields)
+    return ReleaseObjects(deployer_rules, owner=owner, members=tuple(members), **fields)
 
 
 @pytest.mark.parametrize(
-    ("deployer", "job", "account", "expected"),
+    ("deployer_rules", "job", "account", "expected"),
     [
         (HELM, {HOOK: "pre-install,pre-upgrade"}, {}, BREAKS),
         (HELM, {HOOK: "pre-upgrade"}, {HOOK: "pre-upgrade", WEIGHT: "1"}, BREAKS),
@@ -54,12 +56,12 @@ def owning(deployer: Deployer, owner: str, *objects: KubeObject, **fields: Any) 
         (FLUX, {HOOK: "pre-upgrade"}, {}, []),
     ],
 )
-def test_hook(deployer: Deployer, job: Any, account: Any, expected: list[str]) -> None:
+def test_hook(deployer_rules: DeployerRules, job: Any, account: Any, expected: list[str]) -> None:
     spec = {"template": {"spec": {"serviceAccountName": "migrate"}}}
     hook = make("batch/v1/Job", "migrate", {"annotations": job}, spec=spec)
     needed = make("v1/ServiceAccount", "migrate", {"annotations": account})
-    assert check([], [hook, needed], ReleaseObjects(deployer)) == expected
-    assert check([needed], [hook, needed], ReleaseObjects(deployer)) == []
+    assert check([], [hook, needed], ReleaseObjects(deployer_rules)) == expected
+    assert check([needed], [hook, needed], ReleaseObjects(deployer_rules)) == []
 
 
 def test_custom_resource_beside_the_release_of_its_operator() -> None:

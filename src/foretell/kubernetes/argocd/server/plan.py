@@ -10,7 +10,7 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
-from foretell.kubernetes.argocd.owner import make_application_deployer
+from foretell.kubernetes.argocd.owner import make_application_rules
 from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
     differ_only_in_revisions,
@@ -363,14 +363,14 @@ def _add_owners(
     """Return both renders with the rules of their Application."""
     live_app, desired, is_same_render = target.live_app, target.desired, before is after
     if before and live_app:
-        deployer = make_application_deployer(live_app.spec.fields, live_app.metadata.finalizers)
-        release = ReleaseObjects(deployer, owner=f"Application/{live_app.name}")
+        deployer_rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
+        release = ReleaseObjects(deployer_rules, owner=f"Application/{live_app.name}")
         before = replace(before, releases=(release,))
     if after:
         finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
-        deployer = make_application_deployer(desired.spec.fields, finalizers)
+        deployer_rules = make_application_rules(desired.spec.fields, finalizers)
         owner = f"Application/{desired.name}"
-        release = ReleaseObjects(deployer, owner=owner, is_empty=not after.text)
+        release = ReleaseObjects(deployer_rules, owner=owner, is_empty=not after.text)
         after = replace(after, releases=(release,))
     return after if is_same_render else before, after
 

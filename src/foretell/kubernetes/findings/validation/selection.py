@@ -70,10 +70,10 @@ class Candidate:
         is_replaced = self.facts is not None and self.facts.action is Action.REPLACE
         is_forced = asks_for_recreation(new)
         if release := new.release:
-            deployer = release.deployer
-            is_forced = bool(read_object_rules(deployer, new.value).force)
-            if respects_ignored_fields(deployer) and any(
-                list_ignore_rules(deployer, new.value, {})
+            deployer_rules = release.deployer_rules
+            is_forced = bool(read_object_rules(deployer_rules, new.value).force)
+            if respects_ignored_fields(deployer_rules) and any(
+                list_ignore_rules(deployer_rules, new.value, {})
             ):
                 return False
         return not (is_converted or may_be_gone or is_replaced or is_forced or new.is_hook)
@@ -252,7 +252,9 @@ def _list_rival_services(
         for service in services:
             # A removed Service is in the way only if the same owner prunes it after applying this
             # one. Argo CD prunes first, and a different owner prunes while this one retries.
-            prunes_first = service.release and service.release.deployer.tool is DeployTool.ARGO_CD
+            prunes_first = (
+                service.release and service.release.deployer_rules.tool is DeployTool.ARGO_CD
+            )
             is_pruned_later = other.row is service.row and not prunes_first
             remains = other.identity in cluster.after.objects or is_pruned_later
             if remains and list_allocations(other) & list_allocations(service):

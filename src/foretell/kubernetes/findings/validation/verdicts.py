@@ -334,12 +334,12 @@ def _is_strict(refusal: _Refusal) -> bool:
     item = refusal.item
     if item.release is None:
         return True
-    deployer = item.release.deployer
-    match deployer.tool:
+    deployer_rules = item.release.deployer_rules
+    match deployer_rules.tool:
         case DeployTool.HELM:
-            return deployer.is_server_side
+            return deployer_rules.is_server_side
         case DeployTool.ARGO_CD | DeployTool.APPLICATION_SET:
-            text = f"{deployer.sync_options} {item.annotations.get(_ARGO_OPTIONS)}"
+            text = f"{deployer_rules.sync_options} {item.annotations.get(_ARGO_OPTIONS)}"
             is_off = "ServerSideApply=false" in text or "Replace=true" in text
             return "ServerSideApply=true" in text and not is_off
         case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
