@@ -1,4 +1,4 @@
-"""Find the sources to render on their own, if no owner that Foretell can follow renders a file."""
+"""Find the sources to render standalone, because no known deployer renders a changed file."""
 
 import posixpath
 import re
@@ -38,8 +38,8 @@ _NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 class LoneSource:
     """A source that is rendered on its own. `assumption` says why.
 
-    `guess` has the names in its path. `answer` is set if a setting would let its owner be followed.
-    Otherwise, the path's entry in `discovery.apps` is suggested if it `can_be_listed`.
+    `guess` has the names in its path. `answer` is set if a setting would let its deployer be
+    followed. Otherwise, the path's entry in `discovery.apps` is suggested if it `can_be_listed`.
     """
 
     guess: DiscoveredTarget
@@ -92,26 +92,26 @@ def find_lone_sources(
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
     *,
-    starts_at_owners: bool,
+    starts_at_deployers: bool,
 ) -> LoneSources:
-    """Return the outermost sources that read the files in `uses`, unless an owner renders them.
+    """Return the outermost sources that read the files in `uses`, unless a deployer renders them.
 
-    `uses` has for each file what its owners, if any, do with it. `url` is the repository's
-    git remote. With `starts_at_owners`, return the files whose Flux and Argo CD objects name
+    `uses` has for each file what its deployers, if any, do with it. `url` is the repository's
+    git remote. With `starts_at_deployers`, return the files whose Flux and Argo CD objects name
     such a source.
     """
     graph, aliases = build_graph(files, url, settings)
     apps = AppList(settings.apps, graph.layout)
     strays = frozenset(file for file, own in uses.items() if not own and _is_stray(graph, file))
 
-    list_sources = _list_owners if starts_at_owners else _list_sources
+    list_sources = _list_deployers if starts_at_deployers else _list_sources
     sources = []
     for file, own in uses.items():
         for source in list_sources(graph, file, own, settings):
             if not (file in strays or apps.has_answer(source.guess.path)):
                 sources.append(source)
 
-    lone = collect_sources(sources, settings, aliases, has_rows=starts_at_owners)
+    lone = collect_sources(sources, settings, aliases, has_rows=starts_at_deployers)
     return replace(lone, unlisted=frozenset(filter(graph.is_unlisted, uses)), strays=strays)
 
 
@@ -161,7 +161,7 @@ def _is_stray(graph: SourceGraph, file: str) -> bool:
         return False
     is_manifest = file.endswith((".yaml", ".yml")) and file not in layout.data_files
     is_alone = graph.is_unlisted(file) or graph.find_outermost_readers(file) == {file}
-    return is_manifest and is_alone and not graph.find_owners(file)
+    return is_manifest and is_alone and not graph.find_deployers(file)
 
 
 def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
@@ -180,10 +180,10 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
     return assumptions
 
 
-def _list_owners(
+def _list_deployers(
     graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
 ) -> Iterator[LoneSource]:
-    for path in sorted(graph.find_owners(file)):
+    for path in sorted(graph.find_deployers(file)):
         if not matches_any(path, settings.exclude):
             yield from (_make_source(x, file, ()) for x in build_targets_at(graph, path, settings))
 
@@ -197,17 +197,17 @@ def _list_sources(
     for path in sorted(graph.find_outermost_readers(file, stop_at=rendered | named) - rendered):
         if matches_any(path, settings.exclude):
             continue
-        owners = _select_owners(blocked, path)
+        deployers = _select_deployers(blocked, path)
         targets = list(build_targets_at(graph, path, settings))
         if not blocked and _may_be_other_values(graph, file, targets):
             yield from _list_with_values_file(graph, file, targets)
             continue
         for target in targets:
-            exact = [use for use in owners if path in use.paths]
+            exact = [use for use in deployers if path in use.paths]
             if target.tool in (Tool.HELM, Tool.APP_OF_APPS) and exact:
                 yield from (_make_source(_with_values(graph, target, x), file, [x]) for x in exact)
             else:
-                yield _make_source(target, file, owners)
+                yield _make_source(target, file, deployers)
 
 
 def _may_be_other_values(
@@ -239,12 +239,12 @@ def _list_with_values_file(
             yield replace(source, assumption=assumption, answer=answer)
 
 
-def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
-    """Return the owners that most likely deploy a path. A template can stand for many."""
+def _select_deployers(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
+    """Return the deployers that most likely deploy a path. A template can stand for many."""
 
     def rank(use: SourceUse) -> tuple[bool, ...]:
         patterns = [pattern for pattern in map(simplify, use.paths) if pattern.strip("*/")]
-        is_namesake = use.owner.rpartition("/")[2] in path.split("/")
+        is_namesake = use.deployer.rpartition("/")[2] in path.split("/")
         return path in use.paths, any(fnmatchcase(path, x) for x in patterns), is_namesake
 
     best = max(map(rank, uses), default=())
@@ -252,25 +252,25 @@ def _select_owners(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
 
 
 def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -> DiscoveredTarget:
-    """Return a chart's target with the values files of its owner, in place of guessed ones."""
+    """Return a chart's target with the values files of its deployer, in place of guessed ones."""
     existing = graph.layout.files.revisions[target.revision].files
-    name = use.owner.rpartition("/")[2]
+    name = use.deployer.rpartition("/")[2]
     return replace(target, environment=name, files=tuple(x for x in use.paths if x in existing))
 
 
-def _make_source(target: DiscoveredTarget, file: str, owners: Sequence[SourceUse]) -> LoneSource:
-    namespaces = {use.namespace for use in owners if _NAMESPACE.fullmatch(use.namespace)}
+def _make_source(target: DiscoveredTarget, file: str, deployers: Sequence[SourceUse]) -> LoneSource:
+    namespaces = {use.namespace for use in deployers if _NAMESPACE.fullmatch(use.namespace)}
     guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
 
-    can_be_listed = all(use.is_replaced_by_listing for use in owners)
-    diagnostics = [use.diagnostic for use in owners if use.diagnostic and use.diagnostic.answer]
+    can_be_listed = all(use.is_replaced_by_listing for use in deployers)
+    diagnostics = [use.diagnostic for use in deployers if use.diagnostic and use.diagnostic.answer]
     if can_be_listed:  # the path's own entry says more than a made-up list of clusters
         diagnostics = [item for item in diagnostics if item.reason is not Reason.UNKNOWN_CLUSTERS]
 
     return LoneSource(
         guess=guess,
         application=_name_application(target, file),
-        assumption=describe_assumption(target.path, owners),
+        assumption=describe_assumption(target.path, deployers),
         answer=diagnostics[0].answer if diagnostics else "",
         can_be_listed=can_be_listed,
     )
@@ -287,19 +287,19 @@ def _name_application(target: DiscoveredTarget, file: str) -> str:
     return target.path or "."
 
 
-def describe_assumption(path: str, owners: Sequence[SourceUse]) -> str:
+def describe_assumption(path: str, deployers: Sequence[SourceUse]) -> str:
     """Say why a path was rendered on its own."""
-    return f"{path or '.'} was rendered on its own{_explain(owners)}"
+    return f"{path or '.'} was rendered on its own{_explain(deployers)}"
 
 
-def _explain(owners: Sequence[SourceUse]) -> str:
-    if not owners:
+def _explain(deployers: Sequence[SourceUse]) -> str:
+    if not deployers:
         return ", because nothing is known to deploy it"
-    if all(use.revision and "*" not in simplify(use.revision) for use in owners):
-        return f", and {describe_revisions(owners)}"
-    titles = sorted({use.owner for use in owners})
+    if all(use.revision and "*" not in simplify(use.revision) for use in deployers):
+        return f", and {describe_revisions(deployers)}"
+    titles = sorted({use.deployer for use in deployers})
     diagnostic = next(
-        use.diagnostic.detail for use in owners if use.diagnostic and use.owner == titles[0]
+        use.diagnostic.detail for use in deployers if use.diagnostic and use.deployer == titles[0]
     )
     return f", in place of {join_names(titles, limit=1)}: {diagnostic}"
 

@@ -100,21 +100,21 @@ class SourceGraph:
         """Return the path, and all that reads it directly or through others."""
         return find_reachable(path, self.list_readers)
 
-    def find_owners(self, path: str) -> set[str]:
+    def find_deployers(self, path: str) -> set[str]:
         """Return the manifests whose Flux or Argo CD objects name a path or a reader of it."""
         paths = {*self.find_all_readers(path), *list_parents(path)} - {""}
-        return {file for other in paths for file in self._owners.get(other, ())} - {path}
+        return {file for other in paths for file in self._deployers.get(other, ())} - {path}
 
     @cached_property
-    def _owners(self) -> Mapping[str, list[str]]:
-        layout, owners = self.layout, defaultdict(list)
+    def _deployers(self) -> Mapping[str, list[str]]:
+        layout, deployers = self.layout, defaultdict(list)
         for file in layout.gitops_objects:
             name = posixpath.basename(file)
             is_manifest = name.endswith((".yaml", ".yml")) and name not in KUSTOMIZATION_FILES
             if is_manifest and layout.find_chart(file) is None and not is_skipped(file):
                 for path in self._deployed[file]:
-                    owners[path].append(file)
-        return owners
+                    deployers[path].append(file)
+        return deployers
 
     def is_unlisted(self, file: str) -> bool:
         """Return whether a file is in the folder of a kustomization, but nothing reads it."""

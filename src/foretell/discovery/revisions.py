@@ -119,7 +119,7 @@ class RevisionInventories:
     """The inventories to compare.
 
     `questions` are the guesses that matter to this change. `notes` say which inventory was used,
-    and what seems wrong with it. `assumptions` has an entry for each resource that lacks an owner
+    and what seems wrong with it. `assumptions` has an entry for each resource that lacks a deployer
     or values, by identifier.
     `newcomers` are the identifiers of the stacks that get no credentials of their
     environment, because the base doesn't have their folders in it.
@@ -280,9 +280,9 @@ def add_discovered(
     notes = (*inventories.notes, *warnings, *repository.list_warnings())
     assumptions, proposals = {}, {}
     for target in repository.targets:
-        if target.lacks_owner:
+        if target.lacks_deployer:
             detail = describe_assumption(target.path, ())
-            assumptions[target.identifier] = Assumption(AssumptionKind.NO_OWNER, detail)
+            assumptions[target.identifier] = Assumption(AssumptionKind.NO_DEPLOYER, detail)
         elif has_only_defaults(target, repository.settings):
             detail = _describe_defaults(target)
             assumptions[target.identifier] = Assumption(AssumptionKind.DEFAULT_VALUES, detail)

@@ -32,17 +32,17 @@ class Roots:
         self.deployed: set[str] = set()
         self.included = layout.find_included_paths()
         self.questions: list[Question] = []
-        self._owners: list[tuple[str, Reach]] = []
+        self._deployers: list[tuple[str, Reach]] = []
         self._flux_folders: set[str] = set()
         self._clusters = graph.find_flux_clusters()
         for cluster in self._clusters:
-            self._add_deployer(cluster, graph.find_reach(cluster))
+            self._add_root(cluster, graph.find_reach(cluster))
         reach_by_path = {path: graph.find_reach(path) for path in self._list_candidates()}
-        deployers = [path for path, reach in reach_by_path.items() if reach.deployed]
+        candidates = [path for path, reach in reach_by_path.items() if reach.deployed]
         # Whatever deploys a path also reaches all that the path reaches, so it comes first.
-        deployers.sort(key=lambda path: (-len(reach_by_path[path].paths), path.count("/")))
-        for path in deployers:
-            self._consider_deployer(path, reach_by_path[path])
+        candidates.sort(key=lambda path: (-len(reach_by_path[path].paths), path.count("/")))
+        for path in candidates:
+            self._consider_root(path, reach_by_path[path])
         self._add_others([path for path, reach in reach_by_path.items() if not reach.deployed])
 
     def _list_candidates(self) -> Iterator[str]:
@@ -73,22 +73,22 @@ class Roots:
         folders = (folder for folder in list_parents(path) if folder in self.included)
         return any(folder not in self._layout.kustomizations for folder in folders)
 
-    def _consider_deployer(self, path: str, reach: Reach) -> None:
+    def _consider_root(self, path: str, reach: Reach) -> None:
         """Make a path with Flux, Argo CD or helmfile objects a root, unless another deploys it."""
         if self._is_base_of_deployed(path):
             return
         if self._is_always_deployed(path):
-            self._add_owner(path, reach)
+            self._add_deployer(path, reach)
         elif self._only_installs_roots(path, reach):
             self.questions.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
         elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_folders):
-            self._add_owner(path, reach)
+            self._add_deployer(path, reach)
             self.questions.append(ask_if_deployed(path, "no Flux object refers to it"))
         elif self._lacks_values(path):
-            self._add_owner(path, reach)
+            self._add_deployer(path, reach)
             self.questions.append(ask_if_deployed(path, "its values aren't in the repository"))
         else:
-            self._add_deployer(path, reach)
+            self._add_root(path, reach)
 
     def _is_base_of_deployed(self, path: str) -> bool:
         """Return whether a path is included in one that Flux, Argo CD or helmfile deploys."""
@@ -99,14 +99,14 @@ class Roots:
         return any(is_within(reader, deployed) for reader in self._graph.find_all_readers(path))
 
     def _is_always_deployed(self, path: str) -> bool:
-        """Return whether a known owner deploys the path, in every revision that has the path."""
+        """Return whether a known deployer deploys the path, in every revision that has the path."""
         if not is_within(path, self.deployed):
             return False
         files = self._layout.files
         return any(
             is_within(path, reach.deployed)
-            and files.list_revisions(owner).issuperset(files.list_revisions(path))
-            for owner, reach in self._owners
+            and files.list_revisions(deployer).issuperset(files.list_revisions(path))
+            for deployer, reach in self._deployers
         )
 
     def _only_installs_roots(self, path: str, reach: Reach) -> bool:
@@ -136,14 +136,14 @@ class Roots:
             and any(".Values" in files.read(file) for file in files.list_files(path))
         )
 
-    def _add_owner(self, path: str, reach: Reach) -> None:
+    def _add_deployer(self, path: str, reach: Reach) -> None:
         """Record what a path deploys, so that none of it becomes a root."""
-        self._owners.append((path, reach))
+        self._deployers.append((path, reach))
         self.deployed |= reach.deployed
 
-    def _add_deployer(self, path: str, reach: Reach) -> None:
+    def _add_root(self, path: str, reach: Reach) -> None:
         """Record what a path deploys, and make the path itself a root."""
-        self._add_owner(path, reach)
+        self._add_deployer(path, reach)
         if path not in self._layout.helmfiles.paths:
             self.paths.append(self._graph.find_own_folder(path) or path)
         kinds = {item.kind for item in self._graph.list_objects(path)}
@@ -180,8 +180,8 @@ class Roots:
         """
         files = self._layout.files.files
         top_folders: dict[str, str] = {}
-        for owner, reach in self._owners:
-            top_folders |= _map_top_folders(owner, reach.deployed - files)
+        for deployer, reach in self._deployers:
+            top_folders |= _map_top_folders(deployer, reach.deployed - files)
         deployed_counts = Counter(top_folders.values())
         free_counts = Counter[str]()
         for folder in {posixpath.dirname(path) if path in files else path for path in free_paths}:

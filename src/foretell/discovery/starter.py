@@ -48,7 +48,7 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     guesses: dict[str, Any] = {}
     for question in found.questions:
         guesses[question.source or ""] = question.answer
-    for target in sorted(repository.targets, key=lambda target: not target.lacks_owner):
+    for target in sorted(repository.targets, key=lambda target: not target.lacks_deployer):
         if target.tool is not Tool.TERRAFORM:
             guesses[target.path] = declare_path(target.path, found.proposals[target.path])
     if not guesses:

@@ -27,7 +27,7 @@ class DiscoveredTarget:
 
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
     `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
-    With `lacks_owner`, Flux or Argo CD deploys the repository, but no object names this path.
+    With `lacks_deployer`, Flux or Argo CD deploys the repository, but no object names this path.
 
     `list_line` is a stack's line for `discovery.stacks`. If the base revision doesn't count a
     stack's folder as one of its environment, the stack `is_newcomer`.
@@ -45,7 +45,7 @@ class DiscoveredTarget:
     helmfile_environment: str = ""
     variant: StackVariant = field(default_factory=StackVariant)
     cluster_secrets: tuple[str, ...] = ()
-    lacks_owner: bool = False
+    lacks_deployer: bool = False
     list_line: str = ""
     is_newcomer: bool = False
     namespace: str = "default"

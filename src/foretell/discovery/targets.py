@@ -477,9 +477,9 @@ def _share_cluster_secrets(
 def _mark_ownerless(
     targets: Sequence[DiscoveredTarget], graph: SourceGraph, settings: DiscoveryModel
 ) -> list[DiscoveredTarget]:
-    """Set `lacks_owner`, and leave out what an owner that is switched off would deploy.
+    """Set `lacks_deployer`, and leave out what a deployer that is switched off would deploy.
 
-    A changed owner doesn't count, so a change can't relax its own checks.
+    A changed deployer doesn't count, so a change can't relax its own checks.
     """
     files = graph.layout.files
     if not any(
@@ -489,17 +489,17 @@ def _mark_ownerless(
         return list(targets)
     included = files.expand(settings.include)
 
-    def lacks_owner(target: DiscoveredTarget) -> bool:
+    def lacks_deployer(target: DiscoveredTarget) -> bool:
         is_listed = target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.path in included
         return not (is_listed or target.is_declared or graph.list_objects(target.path))
 
     def is_switched_off(path: str) -> bool:
         if is_base_of_other_environment(graph, path):
             return False  # the deployer that reaches it belongs to the other environment
-        return not all(map(files.has_changed, graph.find_owners(path)))
+        return not all(map(files.has_changed, graph.find_deployers(path)))
 
-    marked = (replace(target, lacks_owner=lacks_owner(target)) for target in targets)
-    return [item for item in marked if not (item.lacks_owner and is_switched_off(item.path))]
+    marked = (replace(target, lacks_deployer=lacks_deployer(target)) for target in targets)
+    return [item for item in marked if not (item.lacks_deployer and is_switched_off(item.path))]
 
 
 def _ask_about_removed(
@@ -512,7 +512,7 @@ def _ask_about_removed(
         target.path
         for target in targets
         if target.names not in kept and target.tool not in (Tool.TERRAFORM, Tool.HELMFILE)
-        if not target.lacks_owner
+        if not target.lacks_deployer
     }
     for path in sorted(paths):
         if last not in files.list_revisions(path):

@@ -71,14 +71,16 @@ class _SourceFinder:
     def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[LoneSource]:
         """Yield a source for each revision of each unplanned render of a file."""
         planned = {use.paths for use in uses}
-        deployed = {path for use in uses if use.owner for path in use.paths}
+        deployed = {path for use in uses if use.deployer for path in use.paths}
         for path in sorted(self._graph.find_all_readers(file)):
             if self._is_candidate(path) and not self._is_established(path, deployed):
                 yield from self._list_renders(path, planned)
 
     def list_moved_sources(self, uses: Mapping[str, Sequence[SourceUse]]) -> Iterator[LoneSource]:
         """Yield both revisions of a kustomization, if exactly one is removed and one is added."""
-        deployed = {path for own in uses.values() for use in own if use.owner for path in use.paths}
+        deployed = {
+            path for own in uses.values() for use in own if use.deployer for path in use.paths
+        }
         readers = {path for file in uses for path in self._graph.find_all_readers(file)}
 
         by_revision: tuple[list[DiscoveredTarget], ...] = ([], [])

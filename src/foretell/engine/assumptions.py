@@ -42,10 +42,10 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     else:
         return response
 
-    if assumption.kind is not AssumptionKind.NO_OWNER:
+    if assumption.kind is not AssumptionKind.NO_DEPLOYER:
         parts = {name: _assume(part, assumption, context) for name, part in done.parts.items()}
         return replace(_assume(done, assumption, context), parts=parts)
-    # Discovery has chosen this target, and its parts have real owners.
+    # Discovery has chosen this target, and its parts have real deployers.
     if done.failure:
         needs_diagnostic = not context.has_mandatory_rules  # otherwise, the error stays an error
     else:
@@ -69,9 +69,9 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         if not assumption.is_probably_undeployed:
             done = _report_certain_errors(done, context)
     if assumption.kind is AssumptionKind.THIS_REVISION:
-        owners = [use for use in done.uses if use.has_other_source and use.owner]
-        detail = describe_sources(owners) if owners else assumption.detail
-        answer = confirm_sources(owners) if owners else assumption.answer
+        deployers = [use for use in done.uses if use.has_other_source and use.deployer]
+        detail = describe_sources(deployers) if deployers else assumption.detail
+        answer = confirm_sources(deployers) if deployers else assumption.answer
         diagnostic = Diagnostic(Reason.ASSUMED_SOURCE, detail, answer=answer)
     else:
         is_in_both_revisions = bool(context.current and context.proposed)
@@ -87,7 +87,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
 
 
 def _excuse_failure(done: Done) -> Done:
-    """Make an error unknown, because the source's real owner may provide what it lacks."""
+    """Make an error unknown, because the source's real deployer may provide what it lacks."""
     diagnostics = done.diagnostics
     if not is_unknown(diagnostics):
         diagnostics += (Diagnostic(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
@@ -111,30 +111,30 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     return replace(done, results=(first, *others))
 
 
-def describe_sources(owners: Sequence[SourceUse]) -> str:
-    """Say that owners were followed into the planned revision, and what would confirm that."""
-    if names := sorted({f"`{use.missing_source}`" for use in owners if use.missing_source}):
+def describe_sources(deployers: Sequence[SourceUse]) -> str:
+    """Say that deployers were followed into the planned revision, and what would confirm that."""
+    if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
         return f"it is planned as if the GitRepository {join_names(names)} were this repository"
-    if not any(use.files or not use.owner for use in owners):
-        revisions = join_names(sorted({f"`{use.revision}`" for use in owners}))
+    if not any(use.files or not use.deployer for use in deployers):
+        revisions = join_names(sorted({f"`{use.revision}`" for use in deployers}))
         return (
             f"it is planned with the files of this revision, but deploys those of {revisions}. "
             "If you merge into that branch, set `discovery.branch`"
         )
-    return f"it {describe_revisions(owners)}"
+    return f"it {describe_revisions(deployers)}"
 
 
-def confirm_sources(owners: Sequence[SourceUse]) -> str:
+def confirm_sources(deployers: Sequence[SourceUse]) -> str:
     """Return the answer that makes the assumption of `describe_sources` true, or ""."""
-    if names := sorted({use.missing_source for use in owners} - {""}):
+    if names := sorted({use.missing_source for use in deployers} - {""}):
         return make_answer(repoAliases=[f"GitRepository/{name}" for name in names])
-    branch, *others = {use.revision.removeprefix("refs/heads/") for use in owners}
+    branch, *others = {use.revision.removeprefix("refs/heads/") for use in deployers}
     return "" if others or is_pinned(branch) else make_answer(branch=branch)
 
 
-def describe_revisions(owners: Sequence[SourceUse]) -> str:
-    """Say when owners that track other revisions get the change, and what to do about it."""
-    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in owners})
+def describe_revisions(deployers: Sequence[SourceUse]) -> str:
+    """Say when deployers that track other revisions get the change, and what to do about it."""
+    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in deployers})
     names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
     if all(map(is_pinned, revisions)):
         return f"is pinned to {names}, and is deployed when this reaches a revision that it tracks"

@@ -30,9 +30,9 @@ from foretell.kubernetes.diff import (
     make_kind_result,
 )
 from foretell.kubernetes.diff.comparison import are_all_deleted
+from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.object_rules import JqFilters
-from foretell.kubernetes.diff.owners import Owners
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
@@ -113,8 +113,8 @@ class Manifests:
         if self.cache_key:
             return digest("manifests", self.cache_key, repr(self.releases), self.variants)
         content = self.text, self.second_render, self.values, self.related, self.variants
-        owners = encode((self.releases, self.deleted_scopes))
-        return digest("manifests", *content, owners, self.is_partial)
+        deployers = encode((self.releases, self.deleted_scopes))
+        return digest("manifests", *content, deployers, self.is_partial)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
         """Return the render with these objects as variants. Their secrets are still masked."""
@@ -237,7 +237,7 @@ def compare_renders(
     """
 
     expressions = {
-        expression: release.owner
+        expression: release.deployer
         for release in (proposed.releases if proposed else ())
         for entry in release.deployer_rules.ignored
         for expression in entry.jq
@@ -246,11 +246,13 @@ def compare_renders(
     async def compare_with_ignore_rules() -> ManifestDiff:
         async with (
             open_compare_options(diff_config.settings) as (options, rules),
-            IgnoreRules() as owner_rules,  # like Argo CD, don't warn if an expression fails
+            IgnoreRules() as deployer_rules,  # like Argo CD, don't warn if an expression fails
         ):
             jq_filters = {
-                expression: owner_rules.make_jq_filter(f"an ignore rule of {owner}", expression)
-                for expression, owner in expressions.items()
+                expression: deployer_rules.make_jq_filter(
+                    f"an ignore rule of {deployer}", expression
+                )
+                for expression, deployer in expressions.items()
             }
             # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
             diff = await asyncio.to_thread(
@@ -284,8 +286,8 @@ def _diff_manifests(
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
     namespace = (proposed or current or Manifests("")).namespace
     before, after = (side or Manifests("", namespace=namespace) for side in (current, proposed))
-    owners = Owners(before.releases, after.releases, after.deleted_scopes, jq_filters)
-    before, after = before.without(owners.entering), after.without(owners.leaving)
+    deployers = Deployers(before.releases, after.releases, after.deleted_scopes, jq_filters)
+    before, after = before.without(deployers.entering), after.without(deployers.leaving)
     has_random_values = any(side.second_render not in (None, side.text) for side in (before, after))
     options = replace(
         options,
@@ -312,7 +314,7 @@ def _diff_manifests(
     for text in filter(None, (*diff_config.related, before.related, after.related)):
         collect_secrets(text, secrets, options.parsed)
     try:
-        comparison = compare(before.text, after.text, options, secrets, owners)
+        comparison = compare(before.text, after.text, options, secrets, deployers)
     except InvalidRequest as error:
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
@@ -322,8 +324,8 @@ def _diff_manifests(
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
-    diagnostics = (*comparison.diagnostics, *owners.list_diagnostics())
-    if owners.changes_a_release:
+    diagnostics = (*comparison.diagnostics, *deployers.list_diagnostics())
+    if deployers.changes_a_release:
         result = replace(result, has_changes=True)
     elif is_unknown(diagnostics):
         result = replace(result, has_changes=result.has_changes or None)

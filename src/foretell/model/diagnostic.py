@@ -77,7 +77,7 @@ class Diagnostic:
 class AssumptionKind(StrEnum):
     """Why a whole target is planned on an assumption (ADR 41)."""
 
-    NO_OWNER = "no-owner"
+    NO_DEPLOYER = "no-owner"
     """Discovery has found the target, but no Flux or Argo CD object that deploys it."""
     THIS_REVISION = "this-revision"
     """Its Flux and Argo CD objects read the planned revision in place of their real source."""

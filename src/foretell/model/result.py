@@ -52,7 +52,7 @@ class Action(StrEnum):
 
 
 class Effect(StrEnum):
-    """What happens to the deployed object, once its owner's rules are taken into account."""
+    """What happens to the deployed object, once its deployer's rules are taken into account."""
 
     CREATED = "created"
     UPDATED = "updated"
@@ -156,8 +156,8 @@ class ResourceChange:
     is_suppressed: bool = False
     """An ignore rule hides a difference."""
     is_applied: bool = True
-    """False if the owner doesn't make this change, for example because it's suspended."""
-    owner: str = ""
+    """False if the deployer doesn't make this change, for example because it's suspended."""
+    deployer: str = ""
     """The Flux or Argo CD object that deploys it, such as `Kustomization/flux-system/web`."""
     reason: str = ""
     """Why or when the change has its `effect`, in a few words. "" if that's obvious."""
@@ -330,7 +330,7 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class SourceUse:
-    """The changed `files` that a Flux or Argo CD object may read. `owner` is its title.
+    """The changed `files` that a Flux or Argo CD object may read. `deployer` is its title.
 
     `paths` are the folders, charts and values files that it names, and `namespace` is where it
     deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
@@ -344,7 +344,7 @@ class SourceUse:
     """
 
     files: tuple[str, ...]
-    owner: str
+    deployer: str
     paths: tuple[str, ...] = ()
     revision: str = ""
     namespace: str = ""
@@ -401,7 +401,7 @@ class RemoteChange:
 def compare_remotes(
     current: Set[RemoteVersion], proposed: Set[RemoteVersion]
 ) -> tuple[list[RemoteChange], list[Diagnostic]]:
-    """Return what changes in the versions that one owner fetches, and notes on those that move."""
+    """Return the changes to the versions that a deployer fetches, and notes on floating ones."""
     replaced = {item.url: item.version for item in sorted(current - proposed)}
     changes = []
     for item in sorted(proposed - current):
@@ -436,7 +436,7 @@ class Evidence:
     """The changed files that the target reads, or None if the agent doesn't track what it reads."""
     uses: tuple[SourceUse, ...] = ()
     """What the target's Flux and Argo CD objects do with the changed files."""
-    lacks_only_owners: bool = False
+    lacks_only_deployers: bool = False
     """Whether the result is unknown only because of the `uses` that have a diagnostic."""
     remotes: tuple[RemoteChange, ...] = ()
     """The charts and repositories that get another version."""

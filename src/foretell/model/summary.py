@@ -51,7 +51,7 @@ class ResourceCounts:
     """Counts of changed objects. A replacement counts as one `add` and one `delete`.
 
     An object that is removed from the deployment but stays in the cluster counts only as `kept`.
-    A change that the object's owner doesn't make counts only as `unapplied`.
+    A change that the object's deployer doesn't make counts only as `unapplied`.
     """
 
     add: int = 0

@@ -62,7 +62,7 @@ class NewVersions:
         if is_checksum(field):
             # A checksum alone says that something changes which no object shows.
             return bool(self._all and _CHECKSUMS.fullmatch(f"{old} {new}"))
-        if _is_owner(change) and _VERSION_OF_SOURCE.fullmatch(path):
+        if _is_deployer(change) and _VERSION_OF_SOURCE.fullmatch(path):
             return _repeats(old, new, self._of_sources)
         return _may_repeat_version(change, field) and _repeats(old, new, self._all)
 
@@ -72,7 +72,7 @@ def is_version(change: ResourceChange, field: FieldChange) -> bool:
 
     An image or a chart with another name is no new version.
     """
-    if _is_owner(change) or not _may_be_version(field):
+    if _is_deployer(change) or not _may_be_version(field):
         return False
     if changes_image(field):
         return _name_image(field.old) == _name_image(field.new)
@@ -99,7 +99,7 @@ def _name_image(image: str) -> str:
     return match["name"] if match else image.partition("@")[0]
 
 
-def _is_owner(change: ResourceChange) -> bool:
+def _is_deployer(change: ResourceChange) -> bool:
     """Return whether it's an object of Flux or Argo CD that says what to deploy."""
     is_gitops = any(group in change.api_version for group in _GITOPS_GROUPS)
     return is_gitops and change.kind not in ("Rollout", "CronWorkflow", "WorkflowTemplate")
@@ -133,7 +133,7 @@ def _may_repeat_version(change: ResourceChange, field: FieldChange) -> bool:
     path = field.path
     if _VERSION_METADATA.search(path) or _VERSION_VARIABLE.search(path):
         return True
-    if _is_owner(change):
+    if _is_deployer(change):
         return bool(_INPUT_OF_SOURCE.match(path))
     if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):  # for Flux's `valuesFrom`
         return bool(_VERSION_LINE.fullmatch(field.new))

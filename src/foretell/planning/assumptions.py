@@ -5,7 +5,7 @@ There are four attempts. Each assumes more than the one before, and gets only th
 still left. This module chooses what to plan and which targets to show. `engine/assumptions.py` has
 what an assumption does to a target's verdicts.
 
-An *owner* is the Flux or Argo CD object that deploys a folder or a chart.
+A *deployer* is the Flux or Argo CD object that deploys a folder or a chart.
 """
 
 import fnmatch
@@ -48,7 +48,7 @@ from foretell.planning.planner import Planner
 from foretell.reasons import Reason
 from foretell.report.diagnostics import list_open_diagnostics
 from foretell.report.edits import fails_on_assumption, is_blocked
-from foretell.report.updates import OWNER_KINDS
+from foretell.report.updates import DEPLOYER_KINDS
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 
@@ -58,7 +58,7 @@ _STRAY = "nothing is known to deploy it. If you have applied it by hand, its obj
 _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
 Uses = Mapping[str, Sequence[SourceUse]]
-"""What the owners of each file, if any, do with it."""
+"""What the deployers of each file, if any, do with it."""
 _SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, Uses], LoneSources]
 
 
@@ -73,14 +73,14 @@ def remove_unused_defaults(
 def remove_unproven_targets(
     change: PlannedChange, reports: Sequence[PlanReport]
 ) -> list[PlanReport]:
-    """Remove the targets without an owner that would claim too much.
+    """Remove the targets without a deployer that would claim too much.
 
     That's "No changes" about a changed file, or a deletion for a manifest that nothing lists.
     """
     unproven = set()
     for rollup in _list_targets(reports):
         assumption = change.assumptions.get(rollup.target.resource_identifier)
-        is_ownerless = assumption and assumption.kind is AssumptionKind.NO_OWNER
+        is_ownerless = assumption and assumption.kind is AssumptionKind.NO_DEPLOYER
         if not (is_ownerless and rollup.changed_files) or is_blocked(rollup):
             continue
         is_plain = rollup.agents[0].invocation.agent.name == Tool.MANIFESTS
@@ -112,12 +112,12 @@ class Assumer:
         if self.change.discovery.get("apps"):
             declared = await self.planner.isolation.run(_find_declared_files, self.change)
         self._accept_deployed({path for path, is_deployed in declared.items() if is_deployed})
-        await self._assume_this_revision()  # an owner that names a file outweighs "not deployed"
+        await self._assume_this_revision()  # a deployer that names a file outweighs "not deployed"
         # A line that deploys a path knows nothing of a file that the change adds there.
         new = {path for path in declared if not os.path.lexists(self.change.changes.base / path)}
         self._accept_undeployed({path for path in declared if not (declared[path] and path in new)})
-        await self._assume_owners_are_deployed()
-        await self._render_without_owners()
+        await self._assume_deployers_are_deployed()
+        await self._render_without_deployers()
         if self.change.proposals is not None:
             await self._render_unplanned_sources()
         return self.reports, self.files
@@ -133,7 +133,7 @@ class Assumer:
         self.files = tuple(_add_note(file, notes.get(file.path)) for file in self.files)
 
     def _accept_deployed(self, paths: Set[str]) -> None:
-        """The inventory says where these files go, so it doesn't matter that an owner can't."""
+        """The inventory says where these files go, so it doesn't matter that a deployer can't."""
         targets = _list_targets(self.reports)
         paths = paths - self._find_files_with_unplanned_values()
         answered = {rollup.target.id for rollup in targets if _only_asks_where(rollup, paths)}
@@ -187,7 +187,7 @@ class Assumer:
         return [*self.change.excluded, *exemptions]
 
     def _find_unrendered_files(self) -> Uses:
-        """Return the files that no target reads, or whose owner can't be followed."""
+        """Return the files that no target reads, or whose deployer can't be followed."""
         unrendered: dict[str, list[SourceUse]] = {}
         for file in self.files:
             if file.is_unread and not matches_any(file.path, self._ignored):
@@ -203,10 +203,11 @@ class Assumer:
         return unrendered
 
     async def _assume_this_revision(self) -> None:
-        """First, plan the same targets again, as if each owner deployed this revision.
+        """First, plan the same targets again, as if each deployer deployed this revision.
 
-        That helps if an owner tracks another branch or a tag, or names a GitRepository that no file
-        defines. Everything else about the owner is known, so the render is the most exact one.
+        That helps if a deployer tracks another branch or a tag, or names a GitRepository that no
+        file defines. Everything else about the deployer is known, so the render is the most exact
+        one.
         """
         uses = self._find_unrendered_files()
         has_unread_files = not all(uses.values())
@@ -226,7 +227,7 @@ class Assumer:
                     shown.append(rollup)
             self._add_targets(report, shown)
 
-    async def _assume_owners_are_deployed(self) -> None:
+    async def _assume_deployers_are_deployed(self) -> None:
         """Second, follow the Flux and Argo CD objects that name a file, but that nothing deploys.
 
         Such an object may be applied by hand, or be switched on in another repository.
@@ -234,23 +235,23 @@ class Assumer:
         unread = {path: uses for path, uses in self._find_unrendered_files().items() if not uses}
         if not unread:
             return
-        reports, _ = await self._plan_alone(unread, starts_at_owners=True)
+        reports, _ = await self._plan_alone(unread, starts_at_deployers=True)
         shown = []
         for rollup in select_affected(_list_targets(reports)):
-            has_result = bool(rollup.resources) or _lacks_only_owners(rollup)
+            has_result = bool(rollup.resources) or _lacks_only_deployers(rollup)
             if rollup.has_crashed or (has_result and not rollup.changed_files.isdisjoint(unread)):
                 shown.append(rollup)
         self._add_lone_targets(reports, shown)
 
-    async def _render_without_owners(self) -> None:
+    async def _render_without_deployers(self) -> None:
         """Third, render the outermost overlays, charts and manifests that read a file.
 
-        They get the namespace and the values files of an owner that names them, and nothing else.
+        They get the namespace and the values files of a deployer that names them, and nothing else.
         """
         uses = self._find_unrendered_files()
         if not uses:
             return
-        reports, lone = await self._plan_alone(uses, starts_at_owners=False)
+        reports, lone = await self._plan_alone(uses, starts_at_deployers=False)
         tried = select_affected(_list_targets(reports))
         self._add_lone_targets(reports, [rollup for rollup in tried if _has_news(rollup, uses)])
         self.files = tuple(_explain_unread(file, tried, lone) for file in self.files)
@@ -318,10 +319,10 @@ class Assumer:
         return paths
 
     async def _plan_alone(
-        self, uses: Uses, *, starts_at_owners: bool
+        self, uses: Uses, *, starts_at_deployers: bool
     ) -> tuple[list[PlanReport], LoneSources]:
         """Return the reports for these files, and what was found out about them."""
-        find = partial(find_lone_sources, starts_at_owners=starts_at_owners)
+        find = partial(find_lone_sources, starts_at_deployers=starts_at_deployers)
         all_inputs, lone = await self.planner.isolation.run(
             _find_lone_sources, find, self.change, uses
         )
@@ -400,7 +401,7 @@ def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
     clusters = {
         rollup.target.parent_id
         for rollup in changed
-        if any(change.kind in OWNER_KINDS for change in rollup.resources)
+        if any(change.kind in DEPLOYER_KINDS for change in rollup.resources)
     }
     for rollup in targets:
         if (rollup.target.parent_id or rollup.target.id) in clusters:
@@ -409,7 +410,7 @@ def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
 
 
 def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:
-    """Return whether a target says nothing but that its owners may deploy these files."""
+    """Return whether a target says nothing but that its deployers may deploy these files."""
     reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
     has_objects = any(change.is_object for change in rollup.resources)
     if has_objects or is_blocked(rollup) or not rollup.changed_files <= paths:
@@ -417,7 +418,9 @@ def _only_asks_where(rollup: TargetRollup, paths: Set[str]) -> bool:
     if Reason.OWN_ARTIFACT in reasons:  # the old artifact doesn't matter
         return reasons <= {Reason.OWN_ARTIFACT, Reason.NOT_FETCHED}
     return (
-        bool(rollup.changed_files) and _lacks_only_owners(rollup) and reasons <= ABOUT_DESTINATION
+        bool(rollup.changed_files)
+        and _lacks_only_deployers(rollup)
+        and reasons <= ABOUT_DESTINATION
     )
 
 
@@ -429,7 +432,7 @@ def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) ->
         return False  # an assumption must not lift that
     if second.has_crashed:
         return True
-    if first and _lacks_only_owners(first):
+    if first and _lacks_only_deployers(first):
         is_helped = any(use.diagnostic and use.has_other_source for use in first.uses)
         return is_helped and bool(second.resources or not first.resources)
     is_quiet = first is None or first.has_changes is False
@@ -437,7 +440,7 @@ def _shows_more(second: TargetRollup, first: TargetRollup | None, uses: Uses) ->
 
 
 def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
-    """Return False if nothing changes in a render, or if it only repeats its owner's diagnostic."""
+    """Return False if a render has no change, or only repeats its deployer's diagnostic."""
     if rollup.resources:
         return True
     if rollup.has_changes is False:
@@ -451,8 +454,8 @@ def _has_news(rollup: TargetRollup, uses: Uses) -> bool:
 
 
 def _is_only_unknown_for(rollup: TargetRollup, paths: Set[str]) -> bool:
-    """Return whether a target says nothing but that it can't follow the owners of these files."""
-    if rollup.resources or is_blocked(rollup) or not _lacks_only_owners(rollup):
+    """Return whether a target only reports that it can't follow the deployers of these files."""
+    if rollup.resources or is_blocked(rollup) or not _lacks_only_deployers(rollup):
         return False
     return bool(rollup.changed_files) and rollup.changed_files <= paths
 
@@ -462,9 +465,9 @@ def _identify(rollup: TargetRollup) -> tuple[str, bool]:
     return rollup.target.ref, rollup.target.is_base_config
 
 
-def _lacks_only_owners(rollup: TargetRollup) -> bool:
+def _lacks_only_deployers(rollup: TargetRollup) -> bool:
     invocations = rollup.target.invocations
-    return bool(invocations) and all(item.evidence.lacks_only_owners for item in invocations)
+    return bool(invocations) and all(item.evidence.lacks_only_deployers for item in invocations)
 
 
 def _add_readers(file: ChangedFile, shown: Sequence[TargetRollup]) -> ChangedFile:

@@ -21,14 +21,14 @@ def excuse_other_files(
     excluded_by: dict[str, str] = {}
     for rollup in targets:
         for use in rollup.uses:
-            if use.owner or not is_discovered:
-                excluded_by |= dict.fromkeys(use.excluded_files, use.owner or "its target")
+            if use.deployer or not is_discovered:
+                excluded_by |= dict.fromkeys(use.excluded_files, use.deployer or "its target")
 
     def excuse(file: ChangedFile) -> ChangedFile:
         if not file.is_unread or file.blocks:
             return file
-        if owner := excluded_by.get(file.path):
-            note = f"it isn't deployed, because {owner} excludes it"
+        if deployer := excluded_by.get(file.path):
+            note = f"it isn't deployed, because {deployer} excludes it"
             return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
         if file.input_type in _WITHOUT_SIGNS:
             # It stays unread, because an assumption may still find a source that reads it.

@@ -24,7 +24,7 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
     own_paths = set[str | None]()
     for rollup in targets:
         for use in rollup.uses:
-            if use.owner and use.paths and rollup.has_changes and not use.diagnostic:
+            if use.deployer and use.paths and rollup.has_changes and not use.diagnostic:
                 own_paths.add(use.main_path)
 
     notes: dict[str, str] = {}
@@ -39,7 +39,7 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
 
 def _describe(use: SourceUse) -> str:
     return (
-        f"the plan assumes that {reword_titles(use.owner)} reads `{use.main_path}` from another "
+        f"the plan assumes that {reword_titles(use.deployer)} reads `{use.main_path}` from another "
         "repository. If it reads this one, list its source in `discovery.repoAliases`"
     )
 

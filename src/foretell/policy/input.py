@@ -106,7 +106,7 @@ def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
         "hook_phases": list(change.hook_phases),
         "effect": change.effect.value,
         "reason": change.reason,
-        "owner": change.owner,
+        "deployer": change.deployer,
         "kept": change.is_kept,
         "forgotten": change.is_forgotten,
         "regenerated": change.is_regenerated,

@@ -39,7 +39,7 @@ class ApplicationChange:
 
     @cached_property
     def charts(self) -> list[Update]:
-        """Its charts that get another version. A label knows the name better than an owner."""
+        """Its charts that get another version. Prefer the name in a label to that in a deployer."""
         telling = set(map(id, self.telling_changes))
         changes = sorted(self.changes, key=lambda change: id(change) not in telling)
         labeled = (update for change in changes for update in list_chart_updates(change))
@@ -62,7 +62,7 @@ class ApplicationChange:
                 for change in rollup.resources
                 for own in (*list_chart_updates(change), *list_image_updates(change))
             )
-            # An owner and a label can have different names for the same chart.
+            # A deployer and a label can have different names for the same chart.
             namesakes = (x for x in updates if x.name == update.name or is_chart)
             if any(own.new.lstrip("v") == update.new.lstrip("v") for own in namesakes):
                 found.append(rollup)

@@ -30,7 +30,7 @@ def list_new_artifacts(change: ResourceChange) -> Iterator[str]:
 
 
 def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:
-    """Yield the fields in which an owner selects another version of a chart or an artifact."""
+    """Yield the fields in which a deployer selects another version of a chart or an artifact."""
     return _list_version_fields(change, _DECLARED_VERSIONS | _ARTIFACT_VERSIONS)
 
 

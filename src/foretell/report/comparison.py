@@ -78,7 +78,7 @@ class TargetReport:
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
         counts = asdict(self.summary.resource_changes)
-        del counts["unapplied"]  # only an owner can withhold a change
+        del counts["unapplied"]  # only a deployer can withhold a change
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,

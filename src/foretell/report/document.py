@@ -144,7 +144,7 @@ class ChangeDocument(Document, kw_only=True):
     is_applied: bool = True
     effect: Effect | None = None
     reason: str = ""
-    owner: str = ""
+    deployer: str = ""
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):

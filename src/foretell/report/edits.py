@@ -140,10 +140,10 @@ class Edit:
     def telling_changes(self) -> list[ResourceChange]:
         """The changes without those that only cause the others, such as that of a HelmRelease."""
         changes = [entry.change for entry in self.changes if entry.change.impact is not Impact.NONE]
-        owners = {change.owner for change in changes}
+        deployers = {change.deployer for change in changes}
         effects = []
         for change in (change for change in changes if change.is_object):
-            is_cause = change.is_object_update and change.title in owners
+            is_cause = change.is_object_update and change.title in deployers
             if not is_cause or changes_own_settings(change):
                 effects.append(change)
         return effects or changes or [entry.change for entry in self.changes]

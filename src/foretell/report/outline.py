@@ -42,7 +42,7 @@ from foretell.report.sentences import (
 )
 from foretell.report.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.report.updates import (
-    OWNER_KINDS,
+    DEPLOYER_KINDS,
     changes_only_versions,
     find_new_versions,
 )
@@ -284,7 +284,7 @@ class Outline:
         followers = set()
         for entry in list_shared_changes(self.edits):
             change = entry.change
-            if change.kind in OWNER_KINDS or change.plan_text:
+            if change.kind in DEPLOYER_KINDS or change.plan_text:
                 continue  # a comment shows where a version is set, and all that Terraform shows
             is_only_metadata = all(is_metadata(field.path) for field in change.fields)
             if is_only_metadata and changes_only_versions(change, self._versions):
@@ -327,12 +327,12 @@ class Outline:
         return f"{name} ({', '.join(tags)})" if tags else name
 
     def _only_repeats_versions(self, entries: Sequence[SharedChange]) -> bool:
-        """Return whether these are owners with new versions, which their objects show too."""
+        """Return whether these are deployers with new versions, which their objects show too."""
         for entry in entries:
-            is_owner = entry.change.kind in OWNER_KINDS
-            if not (is_owner and changes_only_versions(entry.change, self._versions)):
+            is_deployer = entry.change.kind in DEPLOYER_KINDS
+            if not (is_deployer and changes_only_versions(entry.change, self._versions)):
                 return False
-            if all(other.kind in OWNER_KINDS for other in entry.targets[0].resources):
+            if all(other.kind in DEPLOYER_KINDS for other in entry.targets[0].resources):
                 return False
         return True
 

@@ -236,11 +236,11 @@ class Places:
         # A part that is named after its namespace often has several releases.
         if _is_part(rollup) and not is_collection(name) and name != change.namespace:
             return name
-        owner_kind, _, owner_name = change.owner.partition("/")
+        deployer_kind, _, deployer_name = change.deployer.partition("/")
         if change.kind in _RELEASE_KINDS:
             return change.name
-        if owner_kind in _RELEASE_KINDS:
-            return owner_name.rpartition("/")[2]
+        if deployer_kind in _RELEASE_KINDS:
+            return deployer_name.rpartition("/")[2]
         if _is_part(rollup) and not is_collection(name):
             return name
         is_chart = any(agent.invocation.agent.type == "helm" for agent in rollup.agents)

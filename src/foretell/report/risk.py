@@ -84,7 +84,7 @@ def _is_routine(finding: Finding) -> bool:
 
 
 def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the changed objects. What an owner doesn't apply now, it may apply later."""
+    """Return the changed objects. What a deployer doesn't apply now, it may apply later."""
     return [change for change in rollup.resources if change.action is not Action.NO_OP]
 
 

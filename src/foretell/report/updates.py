@@ -12,14 +12,14 @@ from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.charts import list_declared_versions
 from foretell.text.diff.fields import FieldChange
 
-OWNER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
+DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
 _CHART_LABEL = re.compile(r'labels(?:\.chart|\["helm\.sh/chart"\])\Z')
 _RENDERED_SETTING = re.compile(
     r"spec\.(?:values|patches|images|components|postBuild|postRenderers|path"
     r"|(?:source|sources\[[^\]]{0,200}+\])\.(?:helm|kustomize|path))"
 )
-"""Matches the fields of an owner whose effect shows in the objects that it renders."""
+"""Matches the fields of a deployer whose effect shows in the objects that it renders."""
 _MAJOR_VERSION = re.compile(r"v?(\d{1,3})(?:[.-]|\Z)")
 _NAME_AND_VERSION = re.compile(r"(.{1,200}?)-(v?\d++\.\d++\.\d++.*+)")
 
@@ -52,7 +52,7 @@ def list_image_updates(change: ResourceChange) -> Iterator[Update]:
 
 
 def list_chart_updates(change: ResourceChange) -> Iterator[Update]:
-    """Yield the charts that an owner declares, or that the labels of an object name."""
+    """Yield the charts that a deployer declares, or that the labels of an object name."""
     for field in list_declared_versions(change):
         yield Update(change.name, str(field.old), str(field.new))
     for field in change.fields:
@@ -73,7 +73,7 @@ def list_dependency_updates(rollup: TargetRollup, files: Iterable[ChangedFile]) 
 
 
 def find_new_versions(changes: Iterable[ResourceChange]) -> NewVersions:
-    """Return the new versions in these changes, with those that their owners declare."""
+    """Return the new versions in these changes, with those that their deployers declare."""
     changes = list(changes)
     declared = (field for change in changes for field in list_declared_versions(change))
     return NewVersions(changes, ((str(field.old), str(field.new)) for field in declared))
@@ -102,7 +102,7 @@ def _name_repository(image: str) -> tuple[str, str]:
     return image.rpartition("/")[0], split_image(image)[0]
 
 
-def changes_own_settings(owner: ResourceChange) -> bool:
-    """Return whether an owner changes something that its objects can't show, such as `prune`."""
-    fields = list_other_fields(owner, find_new_versions([owner]))
+def changes_own_settings(deployer: ResourceChange) -> bool:
+    """Return whether a deployer changes something that its objects can't show, such as `prune`."""
+    fields = list_other_fields(deployer, find_new_versions([deployer]))
     return not all(_RENDERED_SETTING.match(x.path) or is_metadata(x.path) for x in fields)

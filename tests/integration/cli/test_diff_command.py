@@ -456,7 +456,7 @@ FIELDS = [
     "isForgotten",
     "isRegenerated",
     "isSuppressed",
-    *("isApplied", "effect", "reason", "owner"),
+    *("isApplied", "effect", "reason", "deployer"),
 ]
 
 

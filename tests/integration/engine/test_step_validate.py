@@ -159,7 +159,7 @@ async def test_rules_see_parsed_sides_and_changes(harness: EngineHarness) -> Non
                 "hook_phases": [],
                 "effect": "updated",
                 "reason": "",
-                "owner": "",
+                "deployer": "",
                 "kept": False,
                 "forgotten": False,
                 "regenerated": False,

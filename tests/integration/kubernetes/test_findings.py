@@ -88,7 +88,7 @@ def test_only_targets_with_equal_configs_share_their_checks(
     assert len(checked) == 1
 
 
-def test_second_owner(capsys: pytest.CaptureFixture[str]) -> None:
+def test_second_deployer(capsys: pytest.CaptureFixture[str]) -> None:
     Path("spare/copy.yaml").write_text(FILES["shop/config.yaml"])
     assert plan(capsys) == (0, ["spare: note several-owners ConfigMap/store/shop"])
 
@@ -101,7 +101,7 @@ def test_claim_that_moves_can_lose_its_data(capsys: pytest.CaptureFixture[str]) 
 @pytest.mark.parametrize(
     ("is_moved", "advice"), [(True, "turns off its pruning"), (False, "overwrite each other")]
 )
-def test_owners_are_reported_once(
+def test_deployers_are_reported_once(
     capsys: pytest.CaptureFixture[str], is_moved: bool, advice: str
 ) -> None:
     Path("spare/disk.yaml").write_text(FILES["shop/disk.yaml"])
@@ -147,10 +147,10 @@ async def test_a_finding_is_annotated_at_its_field() -> None:
     Path("shop/service.yaml").write_text(
         "apiVersion: v1\nkind: Service\nmetadata: {name: cart}\nspec:\n  clusterIP: 10.0.0.2\n"
     )
-    owner, repo = URL.removesuffix(".git").split("/")[-2:]
+    deployer, repo = URL.removesuffix(".git").split("/")[-2:]
     run_git(Path.cwd(), "remote", "add", "origin", URL)
     options = LocalPlanOptions(
-        None, "HEAD", WORKTREE, pull_request=CommitRef(owner, repo, "a" * 40)
+        None, "HEAD", WORKTREE, pull_request=CommitRef(deployer, repo, "a" * 40)
     )
     first = make_commit_check(await plan_locally(options, lambda *_: None)).annotations[0]
     assert (first.path, first.line) == ("shop/service.yaml", 5)

@@ -99,8 +99,10 @@ def test_each_changed_file_counts(assess: Assess) -> None:
 
 def test_a_change_that_is_not_applied_yet_counts(assess: Assess) -> None:
     source = {"kind": "GitRepository", "name": "flux-system"}
-    owner = manifest("Kustomization", "paused", path="paused", suspend=True, sourceRef=source)
-    write_files(Path(), {"cluster/paused.yaml": owner, "paused/a.yaml": manifest("ConfigMap", "a")})
+    deployer = manifest("Kustomization", "paused", path="paused", suspend=True, sourceRef=source)
+    write_files(
+        Path(), {"cluster/paused.yaml": deployer, "paused/a.yaml": manifest("ConfigMap", "a")}
+    )
     run_git(Path(), "add", ".")
     run_git(Path(), "commit", "-m", "pause")
     assert assess({"paused/b.yaml": manifest("ConfigMap", "b")}) == "review"
@@ -140,7 +142,7 @@ def test_a_diagnostic_outranks_a_known_update(assess: Assess) -> None:
     assert assess({**edit(), "cluster/db.yaml": define_twice("new")}) == "unknown"
 
 
-def test_an_owner_that_is_not_rendered_needs_review(assess: Assess) -> None:
+def test_a_deployer_that_is_not_rendered_needs_review(assess: Assess) -> None:
     def release(version: str) -> Files:
         chart = {"spec": {"chart": "web", "version": version}}
         return {"cluster/release.yaml": manifest("HelmRelease", "web", chart=chart)}

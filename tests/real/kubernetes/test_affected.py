@@ -417,7 +417,7 @@ async def test_changed_values_leave_unseen_uses_unproven(
     assert ("but no object does" in done.message) is (has_changes is False)
 
 
-async def test_an_owner_fails_only_if_its_error_is_new(planner: Planner) -> None:
+async def test_a_deployer_fails_only_if_its_error_is_new(planner: Planner) -> None:
     template = "charts/web/templates/a.yaml"
     files = CHART | {ROOT: application("web", path="charts/web"), template: '{{ fail "old" }}'}
     done = await planner.commit(files, {template: f"\n{files[template]}"})

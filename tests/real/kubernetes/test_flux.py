@@ -397,7 +397,7 @@ async def test_the_template_of_a_resource_set_is_a_go_template(planner: Planner)
     ],
     ids=["inputs", "undefined source", "unsupported source"],
 )
-async def test_an_owner_that_cannot_be_rendered_may_read_its_paths(
+async def test_a_deployer_that_cannot_be_rendered_may_read_its_paths(
     planner: Planner, root: str, reason: Reason, name: str
 ) -> None:
     done = await planner.commit(TENANTS | {ROOT: root}, {"tenants/red/a.yaml": config_map()})

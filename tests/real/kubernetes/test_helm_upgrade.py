@@ -1,4 +1,4 @@
-"""Compare plans with what `helm upgrade` does on a real API server if objects change owner."""
+"""Compare plans with what `helm upgrade` does on a real API server if objects change deployer."""
 
 import asyncio
 import json

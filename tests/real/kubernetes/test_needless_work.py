@@ -72,7 +72,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Work:
     return work
 
 
-def write_owner(name: str, path: str, **fields: object) -> str:
+def write_deployer(name: str, path: str, **fields: object) -> str:
     source = {"kind": "GitRepository", "name": "flux-system"}
     spec = {"interval": "1h", "prune": True, "path": path, "sourceRef": source, **fields}
     return write_object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec, name)
@@ -84,8 +84,8 @@ def make_cluster(kind: str = "HelmRelease", body: str = "spec: {interval: 5m}") 
     patches = [{"patch": patch, "target": {"kind": kind}}]
     return OVERLAY | {
         "clusters/prod/kustomization.yaml": "resources: [own.yaml, web.yaml, c.yaml]",
-        "clusters/prod/own.yaml": write_owner("own", "clusters/prod", patches=patches),
-        "clusters/prod/web.yaml": write_owner("web", "apps/web/prod", targetNamespace="shop"),
+        "clusters/prod/own.yaml": write_deployer("own", "clusters/prod", patches=patches),
+        "clusters/prod/web.yaml": write_deployer("web", "apps/web/prod", targetNamespace="shop"),
         "clusters/prod/c.yaml": RED.replace("name: web", "name: c, namespace: default"),
     }
 
@@ -101,7 +101,7 @@ async def test_an_unchanged_root_is_built_once_without_origins(shop: Shop, work:
     assert work.builds == {("clusters/prod", False): 1, ("apps/web/prod", True): 2}
 
 
-async def test_an_object_without_a_file_still_gets_that_of_its_owner(shop: Shop) -> None:
+async def test_an_object_without_a_file_still_gets_that_of_its_deployer(shop: Shop) -> None:
     settings = "resources: [a.yaml]\nconfigMapGenerator: [{name: new}]"
     result = await plan(shop, make_cluster(), {SETTINGS: settings})
     assert [change["file"] for change in result.changes] == ["clusters/prod/web.yaml"]

@@ -132,7 +132,7 @@ async def test_the_debug_log_has_a_reason_for_each_program_and_no_secret(
     await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
     reasons = {event["program"]: event["reason"] for event in debug_log}
     assert reasons["helm template"] == (
-        "an owner of kind Application in cluster/all.yaml: a check needs it, because it shares a "
+        "a deployer of kind Application in cluster/all.yaml: a check needs it, because it shares a "
         "namespace with the change"
     )
     assert CANARY not in repr(debug_log)

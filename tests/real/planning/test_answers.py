@@ -17,9 +17,9 @@ from tests.support.everyday.server import plan_in_both
 from tests.support.everyday.sources import (
     BLUE,
     CHART,
+    DEPLOYER,
     MANIFEST,
     OVERLAY,
-    OWNER,
     RED,
     TEMPLATE,
     write_object,
@@ -71,14 +71,14 @@ def make_spec(**source: object) -> dict[str, object]:
 
 def argo(**source: object) -> dict[str, str]:
     return OVERLAY | {
-        OWNER: write_object("argoproj.io/v1alpha1", "Application", make_spec(**source))
+        DEPLOYER: write_object("argoproj.io/v1alpha1", "Application", make_spec(**source))
     }
 
 
 def generated(generator: object) -> dict[str, str]:
     template = {"metadata": {"name": "web-{{name}}"}, "spec": make_spec()}
     spec = {"generators": [generator], "template": template}
-    return OVERLAY | {OWNER: write_object("argoproj.io/v1alpha1", "ApplicationSet", spec)}
+    return OVERLAY | {DEPLOYER: write_object("argoproj.io/v1alpha1", "ApplicationSet", spec)}
 
 
 def flux(kind: str = "GitRepository", name: str = "tenant") -> dict[str, str]:
@@ -112,8 +112,8 @@ UNREACHABLE_ARTIFACT = flux("OCIRepository") | {
     )
 }
 DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
-    "no owner": (argo() | STRAY, "scratch/db/a.yaml", True),
-    "a neighbor without owner": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
+    "no deployer": (argo() | STRAY, "scratch/db/a.yaml", True),
+    "a neighbor without deployer": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
     "another branch": (argo(targetRevision="develop"), MANIFEST, True),
     "a tag": (argo(targetRevision="v1.2.3"), MANIFEST, True),
     "a former URL": (argo(repoURL=OLD_URL), MANIFEST, True),
@@ -200,7 +200,7 @@ async def test_a_line_names_its_path(shop: Shop, files: Files, path: str, file: 
     assert [change["namespace"] for change in result.changes] == ["shop-live"]
 
 
-async def test_not_deployed_never_hides_what_an_owner_reads(shop: Shop) -> None:
+async def test_not_deployed_never_hides_what_a_deployer_reads(shop: Shop) -> None:
     assert (await plan(shop, argo(), {MANIFEST: BLUE}, "apps: []")).changes
 
 
@@ -362,7 +362,7 @@ def generate_release(**helm: object) -> dict[str, str]:
     generator = {"clusters": {"selector": {"matchLabels": {"a": "b"}}}}
     spec = {"generators": [generator], "template": template}
     deployer = write_object("argoproj.io/v1alpha1", "ApplicationSet", spec)
-    return OPTIONAL | {OWNER: deployer, "chart/extra.yaml": "extra: true"}
+    return OPTIONAL | {DEPLOYER: deployer, "chart/extra.yaml": "extra: true"}
 
 
 OPTIONAL_EDIT = {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")}

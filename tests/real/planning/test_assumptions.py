@@ -1,4 +1,4 @@
-"""If no owner can be followed, the sources that read a changed file are rendered on their own."""
+"""If no deployer can be followed, the sources that read a changed file are rendered standalone."""
 
 import asyncio
 import json
@@ -75,7 +75,7 @@ def plan(shop: Shop, database: str) -> Plan:
 
 
 @pytest.mark.parametrize(
-    ("owner", "namespace", "setting"),
+    ("deployer", "namespace", "setting"),
     [
         (application_set("apps/web/prod"), "shop", "`clusters`"),
         (application_set("apps/web/{{name}}"), "shop", "`clusters`"),
@@ -86,9 +86,9 @@ def plan(shop: Shop, database: str) -> Plan:
     ids=["clusters", "computed path", "other cluster", "plug-in", "switched off"],
 )
 def test_an_overlay_is_rendered_once_on_its_own(
-    plan: Plan, owner: dict[str, str], namespace: str, setting: str | None
+    plan: Plan, deployer: dict[str, str], namespace: str, setting: str | None
 ) -> None:
-    code, (target,), (file,) = plan(owner, BUMP)
+    code, (target,), (file,) = plan(deployer, BUMP)
     (change,), (assumption,) = target["diff"]["resources"], target["assumptions"]
     assert (change["kind"], change["namespace"], change["name"]) == ("Deployment", namespace, "web")
     assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
@@ -105,14 +105,14 @@ def test_an_overlay_is_rendered_once_on_its_own(
         (None, "`GitRepository/own`"),
     ],
 )
-def test_an_owner_with_another_source_is_followed(plan: Plan, ref: Any, name: str) -> None:
+def test_a_deployer_with_another_source_is_followed(plan: Plan, ref: Any, name: str) -> None:
     source = {"kind": "GitRepository", "name": "own"}
     spec = {"interval": "1h", "prune": True, "sourceRef": source, "targetNamespace": "shop"}
     variables = {"substitute": {"TAG": "7"}}
-    owners = manifest("GitRepository", "own", url=URL, interval="1h", ref=ref) if ref else ""
-    owners += manifest("Kustomization", "web", path="apps/web/prod", postBuild=variables, **spec)
+    deployers = manifest("GitRepository", "own", url=URL, interval="1h", ref=ref) if ref else ""
+    deployers += manifest("Kustomization", "web", path="apps/web/prod", postBuild=variables, **spec)
     edit = {OVERLAY: APP[OVERLAY].replace("'1'", "'v${TAG}'")}
-    code, (target,), _ = plan({"flux/web.yaml": owners}, edit)
+    code, (target,), _ = plan({"flux/web.yaml": deployers}, edit)
     assert (code, target["resourceName"]) == (0, "web")
     assert "web:v7" in json.dumps(target["diff"])
     assert name in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail
@@ -126,7 +126,7 @@ def test_each_branch_gets_the_change(plan: Plan) -> None:
     assert rows == {"web": (True, False), "later": (True, True)}
 
 
-def test_an_edit_of_such_an_owner_shows_its_objects(plan: Plan) -> None:
+def test_an_edit_of_such_a_deployer_shows_its_objects(plan: Plan) -> None:
     edit = application(targetRevision="release", kustomize={"images": ["web:2"]})
     _, targets, _ = plan(application(targetRevision="release"), edit)
     (target,) = (item for item in targets if item["hasChanges"] is not False)
@@ -143,11 +143,11 @@ def test_a_change_of_the_branch_stays_unknown(plan: Plan) -> None:
     )
 
 
-def test_an_owner_that_nothing_deploys_is_followed(plan: Plan) -> None:
-    owner = application(kustomize={"namePrefix": "eu-"})
+def test_a_deployer_that_nothing_deploys_is_followed(plan: Plan) -> None:
+    deployer = application(kustomize={"namePrefix": "eu-"})
     other = {"argo/other.yaml": manifest("Application", "other", **make_spec(path="apps/other"))}
     other |= {"apps/other/job.yaml": JOB, "argo/kustomization.yaml": "resources: [other.yaml]"}
-    _, (target,), _ = plan(owner | other, BUMP)
+    _, (target,), _ = plan(deployer | other, BUMP)
     (change,) = target["diff"]["resources"]
     assert (change["namespace"], change["name"]) == ("shop", "eu-web")
     assert "argo/web.yaml" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
@@ -175,15 +175,15 @@ def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     assert "apps/web/common" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
 
 
-def test_an_owner_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:
+def test_a_deployer_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:
     _, (target,), _ = plan(application(), {"apps/web/base/web.yaml": DEPLOYMENT.replace("1", "3")})
     assert (target["hasChanges"], target["assumptions"]) == (True, [])
 
 
-def test_a_chart_gets_the_values_files_of_its_owner(plan: Plan) -> None:
+def test_a_chart_gets_the_values_files_of_its_deployer(plan: Plan) -> None:
     helm = {"valueFiles": ["../../sizes/large.yaml"]}
-    owner = application(path="charts/web", targetRevision="release", helm=helm)
-    files = {**CHART, **owner, "sizes/large.yaml": f"{{a: owner, password: {CANARY}}}"}
+    deployer = application(path="charts/web", targetRevision="release", helm=helm)
+    files = {**CHART, **deployer, "sizes/large.yaml": f"{{a: deployer, password: {CANARY}}}"}
     _, (target,), _ = plan(files, {"charts/web/values.yaml": "{a: hidden, b: shown}"})
     assert "shown" in json.dumps(target["diff"])
     assert "hidden" not in json.dumps(target["diff"])
@@ -207,9 +207,9 @@ def test_its_findings_do_not_block(plan: Plan) -> None:
         ({}, application(), 3),
         (application() | {"inventory.yaml": "discovery: {include: [setup/job.yaml]}"}, {}, 3),
     ],
-    ids=["beside an owner", "no owners", "new owner", "included"],
+    ids=["beside a deployer", "no deployers", "new deployer", "included"],
 )
-def test_a_folder_that_no_owner_names_is_an_assumption(
+def test_a_folder_that_no_deployer_names_is_an_assumption(
     plan: Plan, files: dict[str, str], edits: dict[str, str], code: int
 ) -> None:
     edits = edits | {"setup/job.yaml": JOB.replace("web", "shop")}
@@ -303,7 +303,7 @@ async def test_a_certain_error_is_reported_once_and_can_be_overridden(shop: Shop
     assert "a second person can override it" in result.comment
 
 
-def test_too_many_sources_leave_the_owner_unknown(plan: Plan) -> None:
+def test_too_many_sources_leave_the_deployer_unknown(plan: Plan) -> None:
     files = application_set("apps/web/{{name}}")
     for number in range(200):
         files[f"apps/web/edge-{number}/kustomization.yaml"] = "resources: [../base]"
@@ -321,8 +321,10 @@ def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
     assert rows == {"apps/web/prod": True, "apps/web/edge": None}
 
 
-@pytest.mark.parametrize("owner", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"])
-def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, owner: dict[str, str]) -> None:
-    code, targets, _ = plan(owner | {"inventory.yaml": APP["inventory.yaml"] + RULE}, BUMP)
+@pytest.mark.parametrize(
+    "deployer", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"]
+)
+def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, deployer: dict[str, str]) -> None:
+    code, targets, _ = plan(deployer | {"inventory.yaml": APP["inventory.yaml"] + RULE}, BUMP)
     (assumed,) = (target for target in targets if target["assumptions"])
     assert (code, assumed["agents"][0]["validations"][0]["status"]) == (3, "denied")

@@ -148,8 +148,10 @@ async def test_harmless_arguments_of_helm_are_followed(shop: Shop) -> None:
 
 async def test_a_field_of_an_old_version_of_flux_is_followed(shop: Shop) -> None:
     before, after = write_flux(APPS), write_flux(BUMPED)
-    owner = after.pop("clusters/prod/web.yaml").replace("fluxcd.io/v1\n", "fluxcd.io/v1beta2\n")
-    before["clusters/prod/web.yaml"] = owner.replace('"prune"', '"validation": "client", "prune"')
+    deployer = after.pop("clusters/prod/web.yaml").replace("fluxcd.io/v1\n", "fluxcd.io/v1beta2\n")
+    before["clusters/prod/web.yaml"] = deployer.replace(
+        '"prune"', '"validation": "client", "prune"'
+    )
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
@@ -174,9 +176,9 @@ async def test_a_file_that_the_change_loses_is_an_error(shop: Shop) -> None:
 
 async def test_values_from_helm_secrets_get_a_placeholder(shop: Shop) -> None:
     before, after = write_argo_cd(APPS), write_argo_cd(BUMPED)
-    owner = after.pop("argocd/prod/web.yaml")
+    deployer = after.pop("argocd/prod/web.yaml")
     files = '"secrets://keys.yaml", "values-prod.yaml"'
-    before["argocd/prod/web.yaml"] = owner.replace('"values-prod.yaml"', files)
+    before["argocd/prod/web.yaml"] = deployer.replace('"values-prod.yaml"', files)
     before["charts/web/keys.yaml"] = "password: ENC[AES256_GCM,data:abc,type:str]\nsops: {}\n"
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
@@ -196,8 +198,8 @@ async def test_a_required_value_gets_a_placeholder(shop: Shop, route: str) -> No
 async def test_a_tenant_names_this_repository(shop: Shop) -> None:
     source = {"kind": "GitRepository", "name": "shop"}
     spec = {"path": "./apps/web", "prune": True, "sourceRef": source, "targetNamespace": "web"}
-    owner = manifest("Kustomization", "web", **spec)
-    files = {"deploy/prod/web.yaml": owner, "apps/web/web.yaml": DEPLOYMENT % "1.0"}
+    deployer = manifest("Kustomization", "web", **spec)
+    files = {"deploy/prod/web.yaml": deployer, "apps/web/web.yaml": DEPLOYMENT % "1.0"}
     shop.propose(files, {"apps/web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run), list_diagnostics(run)) == (
@@ -287,7 +289,7 @@ async def test_policies_of_kyverno_are_said_not_to_be_evaluated(shop: Shop) -> N
 ODD_ANNOTATION = "  annotations:\n    op: !=\n"
 
 
-def write_owner(name: str, path: str, metadata: str = "") -> str:
+def write_deployer(name: str, path: str, metadata: str = "") -> str:
     source = {"repoURL": URL, "path": path}
     destination = {"server": "https://kubernetes.default.svc", "namespace": name}
     return (
@@ -299,9 +301,9 @@ def write_owner(name: str, path: str, metadata: str = "") -> str:
 @pytest.mark.parametrize("folder", ["apps", "apps/templates"])
 async def test_an_odd_application_may_deploy_the_changed_file(shop: Shop, folder: str) -> None:
     files = {
-        "argocd/root.yaml": write_owner("root", "apps"),
-        f"{folder}/a.yaml": write_owner("a", "web"),
-        f"{folder}/b.yaml": write_owner("b", "web", ODD_ANNOTATION),
+        "argocd/root.yaml": write_deployer("root", "apps"),
+        f"{folder}/a.yaml": write_deployer("a", "web"),
+        f"{folder}/b.yaml": write_deployer("b", "web", ODD_ANNOTATION),
         "web/web.yaml": DEPLOYMENT % "1.0",
     }
     if folder.endswith("templates"):
@@ -319,7 +321,7 @@ async def test_an_odd_file_does_not_hide_its_folder_from_flux(shop: Shop) -> Non
 
 
 async def test_an_odd_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> None:
-    files = {"argocd/web.yaml": write_owner("web", "web"), "web/alerts.yaml": ODD_OBJECT % 1}
+    files = {"argocd/web.yaml": write_deployer("web", "web"), "web/alerts.yaml": ODD_OBJECT % 1}
     shop.propose(files | {"web/web.yaml": DEPLOYMENT % "1.0"}, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert list_changes(run) == ["Deployment/web"]
@@ -337,8 +339,8 @@ async def test_an_odd_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
 async def test_an_encrypted_file_behind_a_link_is_unknown_if_it_changes(shop: Shop) -> None:
     keys = "password: ENC[AES256_GCM,data:%s,type:str]\nsops: {}\n"
     files = write_argo_cd(APPS) | {"common/keys.yaml": keys % "abc"}
-    owner = files["argocd/prod/web.yaml"]
-    files["argocd/prod/web.yaml"] = owner.replace('"values-', '"secrets://keys.yaml", "values-')
+    deployer = files["argocd/prod/web.yaml"]
+    files["argocd/prod/web.yaml"] = deployer.replace('"values-', '"secrets://keys.yaml", "values-')
     branches = shop.propose(files, {})
     (branches.folder / "charts/web/keys.yaml").symlink_to("../../common/keys.yaml")
     branches.git("branch", "-f", "main", branches.commit({}))

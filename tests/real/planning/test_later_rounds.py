@@ -31,21 +31,21 @@ from tests.support.server.database import dump_database
 from tests.support.waiting import TIMEOUT
 
 BEHIND_A_GENERATOR = APP | application_set("apps/web/prod")
-ASSUMED_OWNERS = pytest.mark.parametrize(
-    "owner",
+ASSUMED_DEPLOYERS = pytest.mark.parametrize(
+    "deployer",
     [application_set("apps/web/prod"), application(targetRevision="release"), SWITCHED_OFF],
     ids=["generator", "other branch", "switched off"],
 )
 
 
-@ASSUMED_OWNERS
+@ASSUMED_DEPLOYERS
 async def test_an_assumed_target_fetches_only_what_the_workspace_allows(
-    shop: Shop, database: str, owner: dict[str, str]
+    shop: Shop, database: str, deployer: dict[str, str]
 ) -> None:
     requests: list[str] = []
     with serve_git(shop.folder, lambda: requests.append("")) as address:
         discovery = {"repoAliases": [URL], "allowedSources": [address]}
-        files = APP | owner | {"inventory.yaml": json.dumps({"discovery": discovery})}
+        files = APP | deployer | {"inventory.yaml": json.dumps({"discovery": discovery})}
         remote = f"{address}/internal.git//base?ref=v1.0.0"
         branches = shop.propose(
             files, {OVERLAY: BUMP[OVERLAY].replace("base]", f"base, '{remote}']")}
@@ -57,11 +57,11 @@ async def test_an_assumed_target_fetches_only_what_the_workspace_allows(
     assert "allowedSources" in run.comment
 
 
-@ASSUMED_OWNERS
+@ASSUMED_DEPLOYERS
 async def test_an_assumed_target_unmasks_no_name(
-    shop: Shop, database: str, owner: dict[str, str]
+    shop: Shop, database: str, deployer: dict[str, str]
 ) -> None:
-    files = APP | owner | {"inventory.yaml": APP["inventory.yaml"] + "showNames: [password]"}
+    files = APP | deployer | {"inventory.yaml": APP["inventory.yaml"] + "showNames: [password]"}
     generator = "\nconfigMapGenerator: [{name: db, literals: [password=opensesame]}]"
     branches = shop.propose(files, {OVERLAY: APP[OVERLAY] + generator})
     assert "opensesame" in (await shop.plan_on_laptop()).text
@@ -172,9 +172,11 @@ def claim_at(path: str, storage_class: str) -> dict[str, str]:
 
 
 async def test_an_assumed_target_replaces_no_blocked_namesake(shop: Shop, database: str) -> None:
-    (owner,) = application(targetRevision="release").values()
-    files = APP | list_folder("k8s") | claim("a") | {"k8s/app.yaml": owner}
-    decoy = list_folder("decoy", "zzz") | claim_at("decoy/a.yaml", "a") | {"decoy/app.yaml": owner}
+    (deployer,) = application(targetRevision="release").values()
+    files = APP | list_folder("k8s") | claim("a") | {"k8s/app.yaml": deployer}
+    decoy = (
+        list_folder("decoy", "zzz") | claim_at("decoy/a.yaml", "a") | {"decoy/app.yaml": deployer}
+    )
     run = await plan_in_both(shop, database, shop.propose(files, BUMP | claim("c") | decoy))
     assert run.risk == "blocked"
 
@@ -188,9 +190,9 @@ async def test_a_revert_under_the_heads_config_excuses_no_other(shop: Shop, data
     assert run.risk == "blocked"
 
 
-async def test_a_secret_in_an_owner_is_not_stored(shop: Shop, database: str) -> None:
-    (owner,) = application().values()
+async def test_a_secret_in_a_deployer_is_not_stored(shop: Shop, database: str) -> None:
+    (deployer,) = application().values()
     secret = manifest("Secret", "db", stringData={"password": "zq81hunter2xyzzy"})
-    files = APP | {"argo/web.yaml": owner.replace('"shop"', '"zq81hunter2xyzzy"') + secret}
+    files = APP | {"argo/web.yaml": deployer.replace('"shop"', '"zq81hunter2xyzzy"') + secret}
     run = await plan_in_both(shop, database, shop.propose(files, BUMP))
     assert_absent("zq81hunter2xyzzy", run.text)

@@ -55,11 +55,11 @@ spec:
 def make_cluster(name: str, *paths: str) -> dict[str, str]:
     """Return a cluster of Flux that has a Kustomization for each path."""
     sync = write_flux({})[SYNC].replace("prod", name)
-    owners = "".join(map(make_owner, paths))
-    return {SYNC.replace("prod", name): sync, f"clusters/{name}/apps.yaml": owners}
+    deployers = "".join(map(make_deployer, paths))
+    return {SYNC.replace("prod", name): sync, f"clusters/{name}/apps.yaml": deployers}
 
 
-def make_owner(path: str, source: object = GIT) -> str:
+def make_deployer(path: str, source: object = GIT) -> str:
     name = f"{path.rpartition('/')[2]}, namespace: flux-system"
     return manifest("Kustomization", name, interval="1h", path=path, prune=True, sourceRef=source)
 
@@ -73,7 +73,7 @@ def propose_update_behind_lists(shop: Shop) -> None:
     del files["clusters/prod/web.yaml"]
     for name in ("prod", "staging"):
         files |= make_cluster(name, f"lists/{name}")
-        files[f"lists/{name}/web.yaml"] = make_owner("apps/web")
+        files[f"lists/{name}/web.yaml"] = make_deployer("apps/web")
         files[f"lists/{name}/kustomization.yaml"] = f"resources: [web.yaml]\nnameSuffix: -{name}"
     shop.propose(files, {RELEASE: files[RELEASE].replace("1.0.0", "1.0.1")})
 
@@ -162,7 +162,7 @@ async def test_an_artifact_may_be_built_from_this_repository(
     name, url = "shop, namespace: flux-system", "oci://registry.invalid/shop"
     pin = "images: [{name: registry.example.com/web, newTag: 0.9.0}]"
     files |= {
-        "clusters/prod/apps.yaml": make_owner(path, {"kind": "OCIRepository", "name": "shop"})
+        "clusters/prod/apps.yaml": make_deployer(path, {"kind": "OCIRepository", "name": "shop"})
         + manifest("OCIRepository", name, interval="1m", url=url, ref={"tag": "latest"}),
         "base/web.yaml": make_deployment("1.0.0"),
         "base/kustomization.yaml": "resources: [web.yaml]",

@@ -322,7 +322,7 @@ ATTACKS = {
         },
         files=CHART | {"app/web.yaml": argo("web")} | listed(app(repoAliases=[URL])),
     ),
-    "owner-stays-in-the-cluster": Case(
+    "deployer-stays-in-the-cluster": Case(
         {"app/web.yaml": None, "one/pod.yaml": BAD, "one/README.yaml": BAD},
         (INCOMPLETE,),
         reason=Reason.TIMING,

@@ -6,7 +6,7 @@ from tests.support.kubernetes.gitops import manifest
 
 RED = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {color: red}\n"
 BLUE = RED.replace("red", "blue")
-MANIFEST, TEMPLATE, OWNER = "apps/web/prod/a.yaml", "chart/templates/a.yaml", "argocd/web.yaml"
+MANIFEST, TEMPLATE, DEPLOYER = "apps/web/prod/a.yaml", "chart/templates/a.yaml", "argocd/web.yaml"
 OVERLAY = {MANIFEST: RED, "apps/web/prod/kustomization.yaml": "resources: [a.yaml]"}
 CHART = {
     "chart/Chart.yaml": "apiVersion: v2\nmaintainers: [{name: kim}]\nname: web\nversion: 1.0.0",

@@ -13,7 +13,7 @@ from tests.support.everyday.routes import ROUTES, TEMPLATE, App, Apps
 from tests.support.everyday.server import plan_in_both
 
 CANARY = "canary-83f1-Secret"
-_OWNER_KINDS = ("Application", "HelmRelease", "Kustomization")
+_DEPLOYER_KINDS = ("Application", "HelmRelease", "Kustomization")
 """Only Flux and Argo CD have these objects, so the table leaves out their own changes."""
 
 
@@ -169,7 +169,7 @@ def summarize(run: Run) -> Answer:
     changes = {
         f"{change['kind']}/{change['name']} {change['effect']}"
         for change in run.changes
-        if change["kind"] not in _OWNER_KINDS
+        if change["kind"] not in _DEPLOYER_KINDS
     }
     findings = {f"{finding['severity']} {finding['check']}" for finding in run.findings}
     is_open = any(target["hasChanges"] is None for target in run.targets)

@@ -100,34 +100,36 @@ CHANGES: Mapping[str, Mapping[str, KubeObject | None]] = {
 
 @dataclass(frozen=True)
 class WorkloadFleet:
-    """`owners` has the Flux Kustomization or Argo CD Application of each object."""
+    """`deployers` has the Flux Kustomization or Argo CD Application of each object."""
 
     uses_flux: bool
     chart_url: str
-    owners: Mapping[str, str]
+    deployers: Mapping[str, str]
 
     @classmethod
     def make(cls, random: Random | None, chart_url: str, *, uses_flux: bool) -> "WorkloadFleet":
-        """Spread the objects over some owners by chance, or else give each its own."""
+        """Spread the objects over some deployers by chance, or else give each its own."""
         names = sorted({*_OBJECTS, *(name for change in CHANGES.values() for name in change)})
-        owners = {
+        deployers = {
             name: ("x" if name in _OUTSIDE else "y") + str(random.randrange(4) if random else index)
             for index, name in enumerate(names)
         }
-        return cls(uses_flux, chart_url, owners)
+        return cls(uses_flux, chart_url, deployers)
 
     def write(self, change: Mapping[str, KubeObject | None]) -> dict[str, str | None]:
         """Return the files of the repository after the change."""
-        files: dict[str, str | None] = {"cluster/all.yaml": "".join(self._list_owners())}
-        files |= {f"{owner}/filler.yaml": manifest("ConfigMap", owner) for owner in self._names}
+        files: dict[str, str | None] = {"cluster/all.yaml": "".join(self._list_deployers())}
+        files |= {
+            f"{deployer}/filler.yaml": manifest("ConfigMap", deployer) for deployer in self._names
+        }
         for name, item in {**_OBJECTS, **change}.items():
             text = json.dumps(self._place(name, item)) if item else None
-            files[f"{self.owners[name]}/{name}.yaml"] = text
+            files[f"{self.deployers[name]}/{name}.yaml"] = text
         return files
 
     @property
     def _names(self) -> list[str]:
-        return sorted(set(self.owners.values()))
+        return sorted(set(self.deployers.values()))
 
     def _place(self, name: str, item: KubeObject) -> KubeObject:
         """Only Flux needs the namespace in the file, unless it runs kustomize."""
@@ -135,7 +137,7 @@ class WorkloadFleet:
             return item
         return item | {"metadata": item["metadata"] | {"namespace": "shop"}}
 
-    def _list_owners(self) -> Iterator[str]:
+    def _list_deployers(self) -> Iterator[str]:
         git = {"kind": "GitRepository", "name": "fleet"}
         if self.uses_flux:
             yield manifest("GitRepository", "fleet", url=URL)

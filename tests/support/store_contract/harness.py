@@ -220,7 +220,7 @@ DONE = Done(
     (MANIFEST, UNKNOWN_RESULT, UNCHANGED_RESULT),
     notes=(UNUSUAL_TEXT,),
     uses=(SourceUse(("a.yaml",), "Application/a/b", diagnostic=Diagnostic(Reason.PLUGIN, "own")),),
-    lacks_only_owners=True,
+    lacks_only_deployers=True,
     remotes=(RemoteChange("1.0.0", "1.1.0", can_move=True),),
     is_fully_shown=True,
     phases=(Phase("render", 1.25), Phase("x", 0.1)),

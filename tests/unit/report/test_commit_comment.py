@@ -252,11 +252,11 @@ def test_nothing_pushes_a_new_privilege_out_of_sight() -> None:
     assert "**More privileges**: Deployment `web` runs as root" in comment.split("<details")[0]
 
 
-def test_an_owner_that_changes_more_than_a_version_is_not_folded() -> None:
+def test_a_deployer_that_changes_more_than_a_version_is_not_folded() -> None:
     template = "spec:\n  prune: %s\n  values:\n    tag: %s\n"
     sides = template % ("false", "1.8.2"), template % ("true", "1.9.0")
     release = make_change(Action.MODIFY, "HelmRelease/shop/web", *sides)
-    image = replace(IMAGE, owner=release.title)
+    image = replace(IMAGE, deployer=release.title)
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", image, release)))
     assert "+  prune: true" in comment.split("<details")[0]
 
@@ -329,7 +329,7 @@ def test_a_terminal_wraps_at_words_and_has_the_hunks_in_the_order_of_the_file() 
     [
         (replace(SCALE, file="apps/shop/web/cron/job.yaml"), "web: replicas 2 → 3"),
         (replace(SCALE, file="apps/menu/base/all.yaml"), "menu: replicas 2 → 3"),
-        (replace(SCALE, owner="HelmRelease/shop/cart"), "cart: replicas 2 → 3"),
+        (replace(SCALE, deployer="HelmRelease/shop/cart"), "cart: replicas 2 → 3"),
         (make_deletion("Deployment/tools/watcher"), "watcher is removed"),
         (None, "Can't tell what changes in watcher"),
     ],
@@ -370,10 +370,10 @@ def test_a_value_that_resembles_the_version_is_shown(
     assert f"+  {field}: {new}" in comment.split("<details")[0]
 
 
-def test_an_owner_has_a_sentence_for_what_its_objects_cannot_show() -> None:
+def test_a_deployer_has_a_sentence_for_what_its_objects_cannot_show() -> None:
     release = update("HelmRelease/shop/web", "spec:\n  serviceAccountName: %s\n", "web", "admin")
     outline = Outline(
-        commit(Risk.REVIEW, deploy("dev", replace(SCALE, owner=release.title), release))
+        commit(Risk.REVIEW, deploy("dev", replace(SCALE, deployer=release.title), release))
     )
     assert outline.headline.text == "web changes"
     assert any("`serviceAccountName` from `web` to `admin`" in x.sentence for x in outline.changes)

@@ -102,7 +102,7 @@ def release(name: str) -> ReleaseObjects:
     """Return a Helm release that deploys `CONFIG`."""
     member = Identity("", "ConfigMap", "app", "flags")
     return ReleaseObjects(
-        HELM, name=f"app/{name}", owner=f"HelmRelease/app/{name}", members=(member,)
+        HELM, name=f"app/{name}", deployer=f"HelmRelease/app/{name}", members=(member,)
     )
 
 

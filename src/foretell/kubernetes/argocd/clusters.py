@@ -57,12 +57,12 @@ def _read_data(secret: Fields, key: str) -> str:
 
 
 def add_clusters(
-    spec: DeploySpec, clusters: Sequence[ArgoCluster], owner: RenderedObject
+    spec: DeploySpec, clusters: Sequence[ArgoCluster], deployer: RenderedObject
 ) -> DeploySpec:
     """Return the spec with its clusters, if it's that of an ApplicationSet that uses them."""
     match spec.sources:
         case (ApplicationSet(uses_clusters=True) as source,):
-            source = replace(source, clusters=select_clusters(clusters, owner))
+            source = replace(source, clusters=select_clusters(clusters, deployer))
             return replace(spec, sources=(source,))
         case _:
             return spec

@@ -39,20 +39,20 @@ _REF = re.compile(r"[\w-]+", re.ASCII)
 _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 
 
-def read_application_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def read_application_set(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an ApplicationSet deploys: Applications in its own namespace."""
-    spec = owner.fields.get_map("spec")
+    spec = deployer.fields.get_map("spec")
     problems = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
     if spec.pick("preservedFields"):
         reason = "spec.preservedFields keeps labels and annotations that only the cluster knows"
         problems.append(RenderProblem(reason, Reason.CLUSTER_DATA, lacks_objects=False))
     source = ApplicationSet(spec.value, uses_clusters=has_cluster_generator(spec))
-    return DeploySpec((source,), owner.namespace, problems=tuple(problems))
+    return DeploySpec((source,), deployer.namespace, problems=tuple(problems))
 
 
-def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what an Application deploys. With the source hydrator, that is its dry source."""
-    application = owner.fields
+    application = deployer.fields
     fields = application.get_map("spec")
     undeclared = allow_lists.APPLICATION.check(fields)
     undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
@@ -64,8 +64,8 @@ def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -
             _read_location(source, prefix),
             _read_options(spec, source),
             prefix,
-            owner.name,
-            owner.namespace,
+            deployer.name,
+            deployer.namespace,
             spec.project,
             destination.namespace,
             refs,
@@ -82,12 +82,12 @@ def read_application(owner: RenderedObject, objects: Sequence[RenderedObject]) -
     )
 
 
-def list_paths(owner: RenderedObject) -> list[GitPath]:
+def list_paths(deployer: RenderedObject) -> list[GitPath]:
     """Return the paths that an Application or ApplicationSet names. Accepts any spec.
 
     A path may have templates and wildcards.
     """
-    sources = [item for item in find_maps(owner.value.get("spec")) if "repoURL" in item]
+    sources = [item for item in find_maps(deployer.value.get("spec")) if "repoURL" in item]
     paths = [path for source in sources for path in _list_source_paths(source)]
     if any("directories" in source for source in sources):
         # A path such as `{{path}}` stands for the generator's folders, not for any path.

@@ -1,7 +1,7 @@
 """Compare Kubernetes manifests, object by object, without showing secrets.
 
 Start with `compare` in `comparison.py`. It reads both sides (`sides.py`), pairs their objects
-(`pairing.py`), describes each change (`changes.py`) and predicts its effect (`owners.py`).
+(`pairing.py`), describes each change (`changes.py`) and predicts its effect (`deployers.py`).
 
 An agent that renders manifests passes the result to `make_kind_result` and `collect_warnings`.
 """

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.effects import OwnerChange
+from foretell.kubernetes.diff.effects import DeployerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
 from foretell.model.diagnostic import Diagnostic, make_answer
 from foretell.model.result import Action, ResourceChange
@@ -48,18 +48,18 @@ def assess_chart_updates(
 
     If the target `lacks_values`, only the defaults of its own chart are known.
     """
-    old_releases = {release.owner: release for release in current}
+    old_releases = {release.deployer: release for release in current}
     updates = []
     for release in proposed:
-        old_release = old_releases.get(release.owner, release)
+        old_release = old_releases.get(release.deployer, release)
         before = old_release.charts
-        has_earlier_edits = OwnerChange(old_release, release).releases_earlier_edits
+        has_earlier_edits = DeployerChange(old_release, release).releases_earlier_edits
         if has_earlier_edits or len(before) != len(release.charts):
             updates.append(ChartUpdates(is_fully_shown=False))
         own_changes = [
             change
             for change in changes
-            if change.owner == release.owner and change.action is not Action.NO_OP
+            if change.deployer == release.deployer and change.action is not Action.NO_OP
         ]
         diff = "".join(change.diff or change.title for change in own_changes)
         for old, new in zip(before, release.charts, strict=False):
@@ -68,7 +68,9 @@ def assess_chart_updates(
             elif release.has_other_changes:  # the diff lacks the objects that other rows show
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
             elif (
-                lacks_values and not (diff or release.owner) and old.code_digest != new.code_digest
+                lacks_values
+                and not (diff or release.deployer)
+                and old.code_digest != new.code_digest
             ):
                 detail = (
                     f"the templates of the chart {new.name} change, and no object does. But the "
@@ -76,7 +78,7 @@ def assess_chart_updates(
                 )
                 updates.append(ChartUpdates(False, (Diagnostic(Reason.UNSEEN_CHANGE, detail),)))
             else:
-                updates.append(_assess_chart(old, new, diff, release.owner))
+                updates.append(_assess_chart(old, new, diff, release.deployer))
     return ChartUpdates(
         is_fully_shown=all(update.is_fully_shown for update in updates),
         diagnostics=tuple(diagnostic for update in updates for diagnostic in update.diagnostics),
@@ -111,10 +113,10 @@ def _diagnose_ci_values(
             yield Diagnostic(Reason.HIDDEN_VALUE, detail)
 
 
-def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, owner: str) -> ChartUpdates:
+def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, deployer: str) -> ChartUpdates:
     """`diff` has the changes of all objects of the chart's release."""
     if not diff:
-        if diagnostic := _find_diagnostic(old, new, owner):
+        if diagnostic := _find_diagnostic(old, new, deployer):
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         if _changes_values(old, new):
             return ChartUpdates(is_fully_shown=False, has_unused_values=True)
@@ -130,7 +132,7 @@ def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
     return (old.values, old.defaults) != (new.values, new.defaults)
 
 
-def _find_diagnostic(old: ChartVersion, new: ChartVersion, owner: str) -> Diagnostic | None:
+def _find_diagnostic(old: ChartVersion, new: ChartVersion, deployer: str) -> Diagnostic | None:
     """Return why a change of the chart or its values may do more than change no object."""
     if _changes_values(old, new):
         subject = f"the values of the chart {new.name} change"
@@ -152,7 +154,7 @@ def _find_diagnostic(old: ChartVersion, new: ChartVersion, owner: str) -> Diagno
     else:
         return None
     detail = f"{subject}, and no object does. But {reason}"
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, owner, answer=answer)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, deployer, answer=answer)
 
 
 def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
+from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.identity import summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
-from foretell.kubernetes.diff.owners import Owners
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
@@ -96,21 +96,23 @@ def compare(
     proposed: ManifestInput,
     options: CompareOptions | None = None,
     secrets: Secrets | None = None,
-    owners: Owners | None = None,
+    deployers: Deployers | None = None,
 ) -> Comparison:
     """Compare two renders. Each is a YAML stream, or a list of named streams.
 
-    The secrets in both renders are added to `secrets`, and all of them are masked. `owners` decide
-    what happens to each object. Without them, the annotations of any tool can keep an object.
-    Raises InvalidRequest with the document, source and line if one can't be parsed.
+    The secrets in both renders are added to `secrets`, and all of them are masked. `deployers`
+    decide what happens to each object. Without them, the annotations of any tool can keep an
+    object. Raises InvalidRequest with the document, source and line if one can't be parsed.
     """
     options = options or CompareOptions()
     secrets = secrets or Secrets(options.names)
     sides = read_sides(current, proposed, options, secrets)
     pairs = pair_objects(sides.old, sides.new, sides.uncertain.keys())
     differ = Differ(options, sides)
-    owners = owners or Owners()
-    diffs, owner_warnings = owners.predict([differ.diff(pair) for pair in pairs], differ, sides)
+    deployers = deployers or Deployers()
+    diffs, deployer_warnings = deployers.predict(
+        [differ.diff(pair) for pair in pairs], differ, sides
+    )
     unmasked = _collect_unmasked(diffs, secrets)
     masked_changes = (diff.change for diff in diffs if diff.change is not None)
     changes = tuple(
@@ -133,7 +135,7 @@ def compare(
     )
     warnings = (
         *sides.warnings,
-        *owner_warnings,
+        *deployer_warnings,
         *_describe_redacted_secrets(redacted_secrets),
         *describe_diagnostics(uncertain),
         *_describe_missing_namespaces(pairs),
@@ -155,7 +157,7 @@ def compare(
         ),
         diagnostics=(*diagnostics, *uncertain),
         # The chart still renders the objects that leave its release.
-        deletes_everything=not (sides.new or owners.leaving) and are_all_deleted(changes),
+        deletes_everything=not (sides.new or deployers.leaving) and are_all_deleted(changes),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
         unmasked=unmasked,

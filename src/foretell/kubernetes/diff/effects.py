@@ -1,6 +1,6 @@
 """Decide what happens to an object in the cluster. `decide_effect` is the only place that does.
 
-docs/adr/0027-owners-decide-what-happens-to-an-object.md explains the decisions.
+docs/adr/0027-deployers-decide-what-happens-to-an-object.md explains the decisions.
 """
 
 from collections.abc import Collection, Sequence
@@ -23,24 +23,24 @@ from foretell.model.result import Effect
 
 _HOOK_REASON = "it becomes a hook"
 _REMOVALS = (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT)
-"""If several owners give up an object, the first of these effects wins."""
+"""If several deployers give up an object, the first of these effects wins."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prediction:
     """What happens to an object. `reason` says in a few words why or when, if that isn't obvious.
 
-    `old_owner` is set if the object is recreated because it leaves that owner.
+    `old_deployer` is set if the object is recreated because it leaves that deployer.
     """
 
     effect: Effect
     reason: str = ""
-    old_owner: str | None = None
+    old_deployer: str | None = None
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class OwnerChange:
-    """An owner on both sides. At least one of them exists."""
+class DeployerChange:
+    """A deployer on both sides. At least one of them exists."""
 
     current: ReleaseObjects | None
     proposed: ReleaseObjects | None
@@ -56,7 +56,7 @@ class OwnerChange:
     def applicable_rules(self) -> list[DeployerRules]:
         """The rules that may be in force when the change arrives, the proposed ones last.
 
-        An owner gets new files and its own new settings independently, in either order.
+        A deployer gets new files and its own new settings independently, in either order.
         """
         if self.current and self.proposed and self.proposed.has_changed_files:
             return [self.current.deployer_rules, self.proposed.deployer_rules]
@@ -119,12 +119,12 @@ class OwnerChange:
 
     @property
     def is_deleted(self) -> bool:
-        """Whether the owner itself is deleted, even if it's created again."""
+        """Whether the deployer itself is deleted, even if it's created again."""
         return self.proposed is None or self.proposed.is_recreated
 
     @property
     def deletion(self) -> Effect:
-        """Whether an owner that `is_deleted` comes back."""
+        """Whether a deployer that `is_deleted` comes back."""
         return Effect.RECREATED if self.proposed and not self.proposed.hold else Effect.DELETED
 
     @property
@@ -135,36 +135,36 @@ class OwnerChange:
         return self.is_deleted and not self.current.deployer_rules.no_cascade
 
 
-def pair_owners(
+def pair_deployers(
     current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
-) -> list[OwnerChange]:
-    """Pair the owners of one cluster. A new owner takes over a release that an old one leaves."""
-    before = {release.owner: release for release in current}
-    titles = {release.owner for release in proposed}
+) -> list[DeployerChange]:
+    """Pair the deployers of one cluster. A new one takes over a release that an old one leaves."""
+    before = {release.deployer: release for release in current}
+    titles = {release.deployer for release in proposed}
     abandoned = {
-        (release.name, release.storage_namespace): release.owner
+        (release.name, release.storage_namespace): release.deployer
         for release in current
-        if release.name and release.deployer_rules.no_cascade and release.owner not in titles
+        if release.name and release.deployer_rules.no_cascade and release.deployer not in titles
     }
-    owners = []
+    deployers = []
     for release in proposed:
-        title = release.owner
+        title = release.deployer
         if title not in before:
             title = abandoned.get((release.name, release.storage_namespace), title)
-        owners.append(OwnerChange(before.pop(title, None), release))
-    return [*owners, *(OwnerChange(release, None) for release in before.values())]
+        deployers.append(DeployerChange(before.pop(title, None), release))
+    return [*deployers, *(DeployerChange(release, None) for release in before.values())]
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """An owner has an object on one side. `is_in_crds` means: only in its chart's `crds/`."""
+    """A deployer has an object on one side. `is_in_crds` means: only in its chart's `crds/`."""
 
-    owner: OwnerChange
+    deployer: DeployerChange
     is_in_crds: bool = False
 
     def read_rules(self, deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
-        """Return the rules for the object, with the owner's rules of one side."""
-        is_install = deployer_rules.runs_helm and self.owner.is_install
+        """Return the rules for the object, with the deployer's rules of one side."""
+        is_install = deployer_rules.runs_helm and self.deployer.is_install
         return read_object_rules(
             deployer_rules, manifest, is_install=is_install, is_in_crds=self.is_in_crds
         )
@@ -219,9 +219,9 @@ class ObjectCase:
     is_changed: bool = True
     changes_immutable_field: bool = False
     is_ignored: bool = False
-    """The owner ignores all fields that change."""
+    """The deployer ignores all fields that change."""
     is_synced: bool = True
-    """Some change starts a sync of the owner's Argo CD Application."""
+    """Some change starts a sync of the deployer's Argo CD Application."""
     helm_move: Effect | None = None
     """The effect of an upgrade in which the object leaves its release (see `upgrades.py`)."""
     scope: DeletedScope | None = None
@@ -236,33 +236,35 @@ def decide_effect(case: ObjectCase) -> Prediction:
     exists = case.before is not None and not is_deleted
     refusals = [_find_refusal(case, claim, exists=exists) for claim in case.new_claims]
     refusal = refusals[-1] if all(refusals) else ""
-    owner = case.new_claims[-1].owner
+    deployer = case.new_claims[-1].deployer
     if is_deleted:
         if refusal or not _has_scope_again(case):
             return Prediction(Effect.DELETED, removal.reason)
-        return Prediction(Effect.RECREATED, removal.reason, removal.old_owner)
+        return Prediction(Effect.RECREATED, removal.reason, removal.old_deployer)
     if exists and not refusal and (reason := _find_replacement(case)):
         return Prediction(Effect.RECREATED, reason)
     if not case.is_changed:
         return Prediction(Effect.NONE)
     if refusal:
         return Prediction(Effect.NOT_APPLIED, refusal)
-    return Prediction(Effect.UPDATED if exists else Effect.CREATED, owner.delay)
+    return Prediction(Effect.UPDATED if exists else Effect.CREATED, deployer.delay)
 
 
 def _decide_removal(case: ObjectCase) -> Prediction:
-    """Return what happens to the existing object before its new owners apply it."""
+    """Return what happens to the existing object before its new deployers apply it."""
     if case.before is None:
         return Prediction(Effect.NONE)
-    new_owners = [claim.owner for claim in case.new_claims]
+    new_deployers = [claim.deployer for claim in case.new_claims]
     # An object can come both from a Flux or Argo CD object and from the target's own `path`, whose
     # claim has no title. The Flux or Argo CD object then deploys that path, so its rules count.
-    titled_claims = [claim for claim in case.old_claims if claim.owner.latest.owner]
+    titled_claims = [claim for claim in case.old_claims if claim.deployer.latest.deployer]
     claims = titled_claims or case.old_claims
     removals = [
         _give_up(case, claim, case.before)
         for claim in claims
-        if claim.owner.is_deleted or claim.owner.is_reinstalled or claim.owner not in new_owners
+        if claim.deployer.is_deleted
+        or claim.deployer.is_reinstalled
+        or claim.deployer not in new_deployers
     ]
     if scope := case.scope:
         subject = "its CRD" if scope.kind else "its Namespace"
@@ -273,41 +275,47 @@ def _decide_removal(case: ObjectCase) -> Prediction:
 
 
 def _give_up(case: ObjectCase, claim: Claim, manifest: KubeObject) -> Prediction:
-    """Return what one owner does with an object that it no longer deploys.
+    """Return what one deployer does with an object that it no longer deploys.
 
     Annotations count as they are in the cluster, which is on the current side.
     """
-    owner = claim.owner
-    assert owner.current is not None
+    deployer = claim.deployer
+    assert deployer.current is not None
     suspension = ""
-    if owner.is_deleted:
-        rules = claim.read_rules(owner.current.deployer_rules, manifest)
-        cause = f"its {owner.current.kind} is {owner.deletion}" if owner.current.owner else ""
+    if deployer.is_deleted:
+        rules = claim.read_rules(deployer.current.deployer_rules, manifest)
+        cause = (
+            f"its {deployer.current.kind} is {deployer.deletion}"
+            if deployer.current.deployer
+            else ""
+        )
         reason_to_keep = rules.no_cascade
         reason = rules.cascade_delay or cause
-        suspension = owner.current.hold
-    elif owner.is_reinstalled:
-        reason_to_keep = claim.read_rules(owner.latest.deployer_rules, manifest).no_cascade
-        reason = f"the release's {owner.renamed_part} changes"
+        suspension = deployer.current.hold
+    elif deployer.is_reinstalled:
+        reason_to_keep = claim.read_rules(deployer.latest.deployer_rules, manifest).no_cascade
+        reason = f"the release's {deployer.renamed_part} changes"
     else:
         all_rules = [
-            claim.read_rules(deployer_rules, manifest) for deployer_rules in owner.applicable_rules
+            claim.read_rules(deployer_rules, manifest)
+            for deployer_rules in deployer.applicable_rules
         ]
         rules = all_rules[-1]
         is_kept = all(item.no_prune for item in all_rules) and case.helm_move is not Effect.DELETED
         reason_to_keep = rules.no_prune if is_kept else ""
-        reason = rules.prune_delay or owner.delay
-        suspension = owner.suspension
+        reason = rules.prune_delay or deployer.delay
+        suspension = deployer.suspension
         if rules.no_prune and not all_rules[0].no_prune:
             reason = "pruning may be turned off too late"
     if reason_to_keep:
         return Prediction(Effect.KEPT, reason_to_keep)
     if suspension:
         return Prediction(Effect.NOT_APPLIED, suspension)
-    if case.new_claims and all(other.owner is not owner for other in case.new_claims):
-        title = owner.current.owner
+    if case.new_claims and all(other.deployer is not deployer for other in case.new_claims):
+        title = deployer.current.deployer
+        # A finding quotes this text, so rewording it voids signed overrides.
         reason = f"its old owner {title}".rstrip() + " can delete it first"
-        return Prediction(Effect.DELETED, reason, old_owner=title)
+        return Prediction(Effect.DELETED, reason, old_deployer=title)
     return Prediction(Effect.DELETED, reason)
 
 
@@ -315,29 +323,29 @@ def _has_scope_again(case: ObjectCase) -> bool:
     """Return whether the object's Namespace and CRD exist afterwards."""
     if case.scope is None or case.scope.is_recreated:
         return True
-    applicable_rules = (claim.owner.latest.deployer_rules for claim in case.new_claims)
+    applicable_rules = (claim.deployer.latest.deployer_rules for claim in case.new_claims)
     return not case.scope.kind and any(
         deployer_rules.creates_namespace for deployer_rules in applicable_rules
     )
 
 
 def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
-    """Return why an owner doesn't apply the proposed object, or ""."""
+    """Return why a deployer doesn't apply the proposed object, or ""."""
     assert case.after is not None
-    owner, deployer_rules = claim.owner, claim.owner.latest.deployer_rules
-    if not owner.latest.owner and len(case.new_claims) > 1:
-        return "another owner deploys the configured path"
+    deployer, deployer_rules = claim.deployer, claim.deployer.latest.deployer_rules
+    if not deployer.latest.deployer and len(case.new_claims) > 1:
+        return "another deployer deploys the configured path"
     rules = claim.read_rules(deployer_rules, case.after)
-    if reason := owner.suspension or rules.no_apply or (rules.no_update if exists else ""):
+    if reason := deployer.suspension or rules.no_apply or (rules.no_update if exists else ""):
         return reason
     # With a delay, the change waits for a sync that somebody starts, so there is one.
-    has_sync = case.is_synced or bool(owner.delay)
+    has_sync = case.is_synced or bool(deployer.delay)
     if rules.is_sync_hook and not has_sync:
         return "a hook alone doesn't start a sync"
     if not (exists and case.is_ignored):
         return ""
     if deployer_rules.tool is not DeployTool.ARGO_CD or respects_ignored_fields(deployer_rules):
-        return f"its {owner.latest.kind} ignores these fields"
+        return f"its {deployer.latest.kind} ignores these fields"
     # By default, a difference in ignored fields starts no sync in Argo CD. But a sync that runs
     # for another reason applies them, unless it skips the objects that look unchanged.
     is_selective = "ApplyOutOfSyncOnly=true" in deployer_rules.sync_options
@@ -352,13 +360,13 @@ def respects_ignored_fields(deployer_rules: DeployerRules) -> bool:
 
 
 def _find_replacement(case: ObjectCase) -> str:
-    """Return why the owner deletes the object in order to apply it, or ""."""
+    """Return why the deployer deletes the object in order to apply it, or ""."""
     assert case.before is not None
     assert case.after is not None
     if case.helm_move is Effect.RECREATED:
         return _HOOK_REASON
     claim = case.new_claims[-1]
-    deployer_rules = claim.owner.latest.deployer_rules
+    deployer_rules = claim.deployer.latest.deployer_rules
     old, new = (claim.read_rules(deployer_rules, side) for side in (case.before, case.after))
     if new.is_sync_hook and not old.is_sync_hook:
         return _HOOK_REASON

@@ -1,4 +1,4 @@
-"""Combine an owner's rules with the annotations and labels of one of its objects."""
+"""Combine a deployer's rules with the annotations and labels of one of its objects."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -45,7 +45,7 @@ def read_object_rules(
     is_install: bool = False,
     is_in_crds: bool = False,
 ) -> ObjectRules:
-    """Return the rules for an object. Its annotations add to those of its owner.
+    """Return the rules for an object. Its annotations add to those of its deployer.
 
     `is_install` and `is_in_crds` matter only for Helm.
     """
@@ -196,7 +196,7 @@ def _read_rules_of_any_tool(deployer_rules: DeployerRules, manifest: KubeObject)
 def list_ignore_rules(
     deployer_rules: DeployerRules, manifest: KubeObject, jq_filters: JqFilters
 ) -> Iterator[IgnoreRule]:
-    """Yield the rules for the fields that the owner ignores in an object.
+    """Yield the rules for the fields that the deployer ignores in an object.
 
     A jq expression that `jq_filters` lacks ignores nothing.
     """

@@ -1,6 +1,6 @@
 """Describe who deploys an object, and by which rules.
 
-An object's *owner* is a Helm release, or the Flux or Argo CD object that deploys it.
+An object's *deployer* is a Helm release, or the Flux or Argo CD object that deploys it.
 `effects.py` decides from these rules what happens to the object.
 """
 
@@ -19,7 +19,7 @@ _IN_CRDS_FOLDER = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/"
 
 
 class DeployTool(StrEnum):
-    """The tool that applies an owner's objects. It decides which annotations count."""
+    """The tool that applies a deployer's objects. It decides which annotations count."""
 
     UNKNOWN = "unknown"
     APPLY = "apply"
@@ -42,7 +42,7 @@ class CrdPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class IgnoredFields:
-    """Fields that an owner doesn't compare, as JSON pointers and jq path expressions.
+    """Fields that a deployer doesn't compare, as JSON pointers and jq path expressions.
 
     `patterns` has regular expressions for the `group`, `version`, `kind`, `namespace` and `name` of
     the objects. `labels` and `annotations` are Kubernetes label selectors.
@@ -57,7 +57,7 @@ class IgnoredFields:
 
 @dataclass(frozen=True, slots=True)
 class DeployerRules:
-    """The rules of an owner. The defaults describe `helm upgrade --install`.
+    """The rules of a deployer. The defaults describe `helm upgrade --install`.
 
     A text is a reason that reports show, and is "" if the rule doesn't apply.
     """
@@ -199,10 +199,10 @@ def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVer
 
 @dataclass(frozen=True, slots=True)
 class ReleaseObjects:
-    """An owner and its objects, on one side. Both sides have the same `owner`, such as a title.
+    """A deployer and its objects, on one side. The field `deployer` identifies it on both sides.
 
     `text` is a YAML stream. It's needed if `deployer_rules` runs Helm, or if the side has several
-    owners and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:`
+    deployers and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:`
     comments, or passed in `crds_folder`. `namespace` is the default namespace. `name` is
     `NAMESPACE/NAME` of a Helm release, if known. `chart` is set only if Helm installs it. `charts`
     has all that are rendered, also by Argo CD or kustomize.
@@ -213,7 +213,7 @@ class ReleaseObjects:
     crds_folder: str = field(default="", repr=False)
     namespace: str = ""
     name: str = ""
-    owner: str = ""
+    deployer: str = ""
     members: tuple[Identity, ...] | None = field(default=None, repr=False)
     storage_namespace: str = ""
     chart: ChartVersion = ChartVersion()
@@ -221,18 +221,18 @@ class ReleaseObjects:
 
     # Facts about the change that the compared objects don't show:
     hold: str = ""
-    """Why the change doesn't reach the owner. On the current side: why its deletion doesn't."""
+    """Why the change doesn't reach the deployer. On the current side: why its deletion doesn't."""
     is_recreated: bool = False
     is_empty: bool = False
     has_changed_files: bool = True
     """Whether it may see the new files before its own new settings."""
     has_other_changes: bool = False
-    """Whether objects of this owner change that are compared elsewhere."""
+    """Whether objects of this deployer change that are compared elsewhere."""
 
     @property
     def kind(self) -> str:
-        """The owner's kind, for messages."""
-        kind, separator, _ = self.owner.partition("/")
+        """The deployer's kind, for messages."""
+        kind, separator, _ = self.deployer.partition("/")
         return kind if separator else "release" if self.deployer_rules.runs_helm else "deployment"
 
     @property

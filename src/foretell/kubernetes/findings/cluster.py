@@ -54,7 +54,7 @@ class ComparedRow:
     current_releases: Sequence[ReleaseObjects] = ()
 
     @property
-    def changes_owners(self) -> bool:
+    def changes_deployers(self) -> bool:
         """Whether a release gets other charts, values or objects, even if no object changes."""
         before, after = (
             [(release.name, release.charts, release.members) for release in side]
@@ -68,7 +68,7 @@ class ComparedRow:
 
     @cached_property
     def _by_member(self) -> Mapping[Identity, ReleaseObjects]:
-        releases = sorted(self.releases, key=lambda release: bool(release.owner))
+        releases = sorted(self.releases, key=lambda release: bool(release.deployer))
         return {identity: release for release in releases for identity in release.members or ()}
 
 
@@ -80,7 +80,7 @@ class ClusterInput:
     that a source that matters wasn't rendered. If the plan has skipped it on purpose, it also
     `lacks_neighbors`.
 
-    `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_owners` has the
+    `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_deployers` has the
     titles of the Flux and Argo CD objects whose objects are known, as far as they share a topic
     with the change. `argo_objects` are the proposed Applications and projects, which can be in
     another cluster. `catalog_crds` stand in for missing CRDs, and may describe another version.
@@ -93,7 +93,7 @@ class ClusterInput:
     lacks_neighbors: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
-    rendered_owners: Collection[str] = ()
+    rendered_deployers: Collection[str] = ()
     argo_objects: Sequence[KubeObject] = field(default=(), repr=False)
     catalog_crds: Sequence[KubeObject] = field(default=(), repr=False)
 

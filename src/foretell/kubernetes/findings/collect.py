@@ -56,7 +56,7 @@ async def collect_findings(
     cluster: ClusterInput, isolation: Isolation, servers: ApiServers | None
 ) -> Review:
     """Check the change of one cluster. Without `servers`, only the built-in checks run."""
-    if not any(row.changes or row.changes_owners for row in cluster.rows):
+    if not any(row.changes or row.changes_deployers for row in cluster.rows):
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))

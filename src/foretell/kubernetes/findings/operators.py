@@ -43,7 +43,7 @@ def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[s
         is_operated_here = _is_operated(item) and identity.namespace in ("", namespace)
         is_unrendered = (
             identity.kind in _DEPLOYING_KINDS
-            and identity.title not in cluster.input.rendered_owners
+            and identity.title not in cluster.input.rendered_deployers
         )
         may_deploy_here = is_unrendered and (not namespace or namespace in find_strings(item.value))
         if (is_operated_here or may_deploy_here) and _may_create(item, names):
@@ -85,13 +85,13 @@ def find_owned_secret(item: ClusterObject) -> Address | None:
     target = get_map(item.value, "spec", "target")
     match item.identity.group_kind:
         case ("external-secrets.io", "ExternalSecret"):
-            is_owner = target.get("creationPolicy") in (None, "Owner")
+            creates_secret = target.get("creationPolicy") in (None, "Owner")
         case ("bitnami.com", "SealedSecret"):
-            is_owner = "sealedsecrets.bitnami.com" not in str(item.annotations)
+            creates_secret = "sealedsecrets.bitnami.com" not in str(item.annotations)
         case _:
             return None
     name = str(get_field(target, "name") or item.identity.name)
-    return Address("Secret", item.identity.namespace, name) if is_owner else None
+    return Address("Secret", item.identity.namespace, name) if creates_secret else None
 
 
 def list_secret_keys(item: ClusterObject) -> set[str]:

@@ -67,7 +67,7 @@ def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] 
     if tool is DeployTool.HELM:
         assert release
         assert workload.row
-        is_upgrade = any(old.owner == release.owner for old in workload.row.current_releases)
+        is_upgrade = any(old.deployer == release.deployer for old in workload.row.current_releases)
         deployer_rules = release.deployer_rules
         if not (
             deployer_rules.runs_upgrade_hooks if is_upgrade else deployer_rules.runs_install_hooks
@@ -106,7 +106,7 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
         own_installers = [
             installer
             for installer in installers
-            if installer.release and installer.release.owner == release.owner
+            if installer.release and installer.release.deployer == release.deployer
         ]
         cause = _find_crd_source(cluster, item, crd, own_installers)
         if cause:
@@ -137,7 +137,9 @@ def _find_crd_source(
         return None
     if crd.release is item.release and crd.release.deployer_rules.runs_helm and _is_template(crd):
         return crd
-    return next((other for other in installers if other.identity.title == crd.release.owner), None)
+    return next(
+        (other for other in installers if other.identity.title == crd.release.deployer), None
+    )
 
 
 def _needs_crd_first(item: ClusterObject) -> bool:
@@ -156,15 +158,15 @@ def _is_template(crd: ClusterObject) -> bool:
     return not crd.is_hook and crd.identity.name not in folder
 
 
-def _may_install(cluster: Transition, owner: ClusterObject, group: str) -> bool:
+def _may_install(cluster: Transition, deployer: ClusterObject, group: str) -> bool:
     """Return whether a new chart that isn't rendered has the name of a new API group."""
-    spec = owner.value.get("spec")
+    spec = deployer.value.get("spec")
     chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
-    names = f"{owner.identity.name} {chart}"
+    names = f"{deployer.identity.name} {chart}"
     return (
-        owner.identity.kind in ("HelmRelease", "Application")
-        and owner.identity not in cluster.before.objects
-        and owner.identity.title not in cluster.input.rendered_owners
+        deployer.identity.kind in ("HelmRelease", "Application")
+        and deployer.identity not in cluster.before.objects
+        and deployer.identity.title not in cluster.input.rendered_deployers
         and all(group != item.identity.group for item in cluster.before.objects.values())
         and any(name in names for name in operators.guess_chart_names(group))
     )

@@ -122,15 +122,15 @@ def _normalize_url(url: str) -> str:
 
 def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
     """Find new objects whose kind or namespace their Application's project doesn't permit."""
-    owners = ClusterState(read_neighbors(cluster.input.argo_objects if cluster.added else ()))
+    deployers = ClusterState(read_neighbors(cluster.input.argo_objects if cluster.added else ()))
     scopes = dict.fromkeys(CLUSTER_SCOPED, True)
     scopes |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
-    for application in owners.list_kind(APPLICATION):
-        if (project := _find_project(owners, application)) is None:
+    for application in deployers.list_kind(APPLICATION):
+        if (project := _find_project(deployers, application)) is None:
             continue
         refused: dict[str, list[ClusterObject]] = {}
         for item in cluster.added:
-            if item.release and item.release.owner == application.identity.title:
+            if item.release and item.release.deployer == application.identity.title:
                 is_global = scopes.get(item.identity.group_kind, False)
                 if reason := _find_refusal(project, application, item, is_global=is_global):
                     refused.setdefault(reason, []).append(item)

@@ -182,17 +182,17 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         release = item.release
         is_stored = item.identity.kind != "CustomResourceDefinition"  # it may be in a subchart
         if item.row and is_stored and (release is None or release.deployer_rules.runs_helm):
-            releases[release.owner if release else None].append(item)
-    for owner, items in releases.items():
+            releases[release.deployer if release else None].append(item)
+    for deployer, items in releases.items():
         changed = next(filter(cluster.is_changed, items), None)
         size = _measure_release(items) if changed else 0
         if changed is None or size <= _MAX_DATA_BYTES // 2:
             continue
-        is_certain = size > _MAX_DATA_BYTES and owner is not None
+        is_certain = size > _MAX_DATA_BYTES and deployer is not None
         limit = _MAX_DATA_BYTES if size > _MAX_DATA_BYTES else _MAX_DATA_BYTES // 2
         old_items = filter(None, (cluster.before.objects.get(item.identity) for item in items))
         if _measure_release(old_items) <= limit:
-            subject = "A Helm release" if owner is None else "The Helm release"
+            subject = "A Helm release" if deployer is None else "The Helm release"
             verb = "exceeds" if is_certain else "may exceed"
             message = f"{subject} with {changed} {verb} the 1 MiB that Helm can store"
             severity = Severity.FAILS if is_certain else Severity.NOTE

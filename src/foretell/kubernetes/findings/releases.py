@@ -1,10 +1,10 @@
-"""Checks for what the owners of objects do: Helm releases, and Flux and Argo CD objects."""
+"""Checks for what the deployers of objects do: Helm releases, and Flux and Argo CD objects."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from foretell.kubernetes.diff.effects import pair_owners
+from foretell.kubernetes.diff.effects import pair_deployers
 from foretell.kubernetes.diff.identity import CRD, Identity
 from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
@@ -33,13 +33,13 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects that get a second owner."""
+    """Find objects that get a second deployer."""
     for row in cluster.input.rows:
-        before = _map_owners(row.current_releases)
-        for identity, owners in _map_owners(row.releases).items():
+        before = _map_deployers(row.current_releases)
+        for identity, deployers in _map_deployers(row.releases).items():
             item = cluster.after.objects.get(identity)
-            if item and len(before.get(identity, ())) < 2 <= len(owners) and not item.is_hook:
-                names = " and ".join(sorted(owners))
+            if item and len(before.get(identity, ())) < 2 <= len(deployers) and not item.is_hook:
+                names = " and ".join(sorted(deployers))
                 message = f"{item} is deployed by {names}, which overwrite each other"
                 yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
@@ -63,8 +63,8 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
         for (old_name, new_name, hint), items in refused.items():
             message = (
                 f"Helm refuses to install {join_objects(items)} with the release `{new_name}`, "
-                f"because the owner is `{old_name}` (invalid ownership metadata). Uninstall that "
-                f"release first, or {hint}"
+                f"because the owner is `{old_name}` (invalid ownership metadata). Uninstall "
+                f"that release first, or {hint}"
             )
             finding = items[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
             yield replace(finding, row=row.name)
@@ -106,18 +106,24 @@ def _is_given_up_first(
 
 def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:
     """Return whether the deployer uninstalls a current release before it installs others."""
-    owners = pair_owners(row.current_releases, row.releases)
-    owner = next(
-        owner for owner in owners if owner.current and owner.current.owner == release.owner
+    deployers = pair_deployers(row.current_releases, row.releases)
+    deployer = next(
+        deployer
+        for deployer in deployers
+        if deployer.current and deployer.current.deployer == release.deployer
     )
-    return owner.is_reinstalled or (owner.is_deleted and not release.deployer_rules.no_cascade)
+    return deployer.is_reinstalled or (
+        deployer.is_deleted and not release.deployer_rules.no_cascade
+    )
 
 
-def _map_owners(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:
-    owners = defaultdict(set)
+def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:
+    deployers = defaultdict(set)
     for release in releases:
         for identity in release.members or ():
             # The configured path has no name. Several charts may install the same CRD.
-            if release.owner and not (release.crds_folder and identity.kind.endswith("Definition")):
-                owners[identity].add(release.owner)
-    return owners
+            if release.deployer and not (
+                release.crds_folder and identity.kind.endswith("Definition")
+            ):
+                deployers[identity].add(release.deployer)
+    return deployers

@@ -143,9 +143,9 @@ def _list_exponents(item: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
 
 def _list_upgrades(cluster: Transition) -> Iterator[_Upgrade]:
     for row in cluster.input.rows:
-        current = {release.owner: release.charts for release in row.current_releases}
+        current = {release.deployer: release.charts for release in row.current_releases}
         for release in row.releases:
-            charts = list(current.get(release.owner, ()))
+            charts = list(current.get(release.deployer, ()))
             for chart in release.charts:
                 old = next((other for other in charts if other.name == chart.name), None)
                 charts = [other for other in charts if other is not old]

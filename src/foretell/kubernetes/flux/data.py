@@ -50,12 +50,12 @@ class ObjectData:
         return f"the optional {self.source} isn't in the planned files, so its values aren't used"
 
 
-def list_own_placeholders(owner: RenderedObject) -> Iterator[Placeholder]:
+def list_own_placeholders(deployer: RenderedObject) -> Iterator[Placeholder]:
     """Yield the placeholders of a Flux object, and its other values that only the cluster knows."""
-    yield from owner.placeholders
-    texts = {owner.title: _ENCRYPTED_VALUE.findall(owner.text)}
-    if owner.owners == ("",):
-        texts["the Kustomization that applies this path"] = _VARIABLE.findall(owner.text)
+    yield from deployer.placeholders
+    texts = {deployer.title: _ENCRYPTED_VALUE.findall(deployer.text)}
+    if deployer.deployers == ("",):
+        texts["the Kustomization that applies this path"] = _VARIABLE.findall(deployer.text)
     for source, values in texts.items():
         yield from (Placeholder(text, source, is_defined=True) for text in sorted(set(values)))
 

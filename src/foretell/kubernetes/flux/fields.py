@@ -131,7 +131,7 @@ def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
     if not (undeclared := allow_list.check(spec)):
         return spec
     # An older version may have the field. And Argo CD or Helm 3 would only drop it.
-    is_applied_strictly = not item.owners[-1].startswith(("Application", "HelmRelease"))
+    is_applied_strictly = not item.deployers[-1].startswith(("Application", "HelmRelease"))
     if is_current and is_applied_strictly:
         raise UndeclaredField(
             f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"

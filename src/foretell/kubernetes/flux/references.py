@@ -69,14 +69,14 @@ def make_own_source(reference: FluxReference) -> RenderedObject:
     namespace, name, group = reference.namespace, reference.name, "source.toolkit.fluxcd.io"
     value = {"apiVersion": f"{group}/v1", "kind": "GitRepository", "spec": {}}
     source = RenderedObject(group, "GitRepository", namespace, name, f"{namespace}/{name}", value)
-    return replace(source, cluster=reference.cluster, owners=("",))
+    return replace(source, cluster=reference.cluster, deployers=("",))
 
 
 def list_references(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> list[FluxReference]:
-    """Return the objects that an owner names, directly or through a source. Accepts any spec."""
-    references = list(_list_references(owner))
+    """Return the objects that a deployer names, directly or through a source. Accepts any spec."""
+    references = list(_list_references(deployer))
     sources = (
         item
         for item in objects
@@ -85,12 +85,12 @@ def list_references(
     return references + [reference for item in sources for reference in _list_references(item)]
 
 
-def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
-    for entry in get_maps(owner.value, "spec", "inputsFrom"):
+def _list_references(deployer: RenderedObject) -> Iterator[FluxReference]:
+    for entry in get_maps(deployer.value, "spec", "inputsFrom"):
         name = str(entry.get("name") or _ANY_NAME)
-        yield FluxReference(owner.cluster, _INPUT_PROVIDER, owner.namespace, name)
+        yield FluxReference(deployer.cluster, _INPUT_PROVIDER, deployer.namespace, name)
 
-    for entry in find_maps(owner.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
+    for entry in find_maps(deployer.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
         kind, name = str(entry.get("kind")), str(entry.get("name"))
         if included := get_field(entry, "repository", "name"):
             kind, name = "GitRepository", str(included)
@@ -98,22 +98,22 @@ def _list_references(owner: RenderedObject) -> Iterator[FluxReference]:
         # A FluxInstance's `sync` has a kind too, but defines that source and needs no name.
         is_reference = bool(included or entry.get("name")) and "url" not in entry
         if is_reference and kind.endswith(_REFERENCED_KINDS) and not is_bootstrap:
-            namespace = str(entry.get("namespace") or owner.namespace)
-            yield FluxReference(owner.cluster, kind, namespace, name)
+            namespace = str(entry.get("namespace") or deployer.namespace)
+            yield FluxReference(deployer.cluster, kind, namespace, name)
 
 
-def list_paths(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list[GitPath]:
+def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> list[GitPath]:
     """Return the paths in git that a Flux object names. Accepts any spec.
 
     They may be in any repository. Only "." has the URL of its source, because every repository has
     that path.
     """
-    if owner.kind == "ResourceSet":
-        matches = _PATH_IN_TEMPLATE.findall(owner.text)
+    if deployer.kind == "ResourceSet":
+        matches = _PATH_IN_TEMPLATE.findall(deployer.text)
         return [
             GitPath(_normalize(path + "*" * len(variable))) for path, variable in matches if path
         ]
-    spec = get_map(owner.value, "spec")
+    spec = get_map(deployer.value, "spec")
     spec = get_map(spec, "chart", "spec") or spec
     source = get_map(spec, "sourceRef")
     if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
@@ -124,7 +124,7 @@ def list_paths(owner: RenderedObject, objects: Sequence[RenderedObject]) -> list
     paths = [GitPath(path) for path in sorted(set(map(_normalize, names)) - {"."})]
     if _normalize(str(folder)) == ".":
         with suppress(ForetellError):
-            paths += ReferenceResolver(objects, owner.namespace).guess_top_folder(Fields(source))
+            paths += ReferenceResolver(objects, deployer.namespace).guess_top_folder(Fields(source))
     return paths
 
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import CrdPolicy
+from foretell.kubernetes.flux.deployer import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.fields import read_spec
-from foretell.kubernetes.flux.owner import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.references import ReferenceResolver, read_oci_repository
 from foretell.kubernetes.flux.translate import make_deploy_spec, reject_unknown_paths
 from foretell.kubernetes.flux.values import ReleaseValues
@@ -15,10 +15,10 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
 
 
-def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def read_helm_release(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a HelmRelease deploys. `objects` are those that it may refer to."""
-    spec, resolver = read_spec(owner), ReferenceResolver(objects, owner.namespace)
-    chart, chart_spec, files = _read_chart(owner, spec, resolver)
+    spec, resolver = read_spec(deployer), ReferenceResolver(objects, deployer.namespace)
+    chart, chart_spec, files = _read_chart(deployer, spec, resolver)
     values = ReleaseValues.read(spec, resolver)
     actions = spec.get_map("install"), spec.get_map("upgrade")
     post_renderers = [entry.get_map("kustomize").value for entry in spec.get_maps("postRenderers")]
@@ -26,8 +26,8 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
     deployer_rules = read_crd_policies(spec.value)
     release = Release(
         chart=chart,
-        name=read_release_name(owner, spec.value),
-        namespace=spec.get_str("targetNamespace") or owner.namespace,
+        name=read_release_name(deployer, spec.value),
+        namespace=spec.get_str("targetNamespace") or deployer.namespace,
         values=(values.values,),
         default_values=files,
         ignores_missing_files=chart_spec.get_bool("ignoreMissingValuesFiles"),
@@ -49,7 +49,7 @@ def read_helm_release(owner: RenderedObject, objects: Sequence[RenderedObject]) 
 
 
 def _read_chart(
-    owner: RenderedObject, spec: Fields, resolver: ReferenceResolver
+    deployer: RenderedObject, spec: Fields, resolver: ReferenceResolver
 ) -> tuple[GitPath | RemoteChart, Fields, tuple[str, ...]]:
     """Return the chart, the spec of its HelmChart, and the files that replace its values."""
     if ("chart" in spec) == ("chartRef" in spec):
@@ -72,6 +72,6 @@ def _read_chart(
             raise AgentRejected(f"{chart.prefix}version: Flux expects a version or a range")
         return RemoteChart(url, chart.get_str("chart"), chart.get_str("version")), chart, (*names,)
     paths = (chart.get_str("chart"), *names)
-    reject_unknown_paths(owner, *paths)
+    reject_unknown_paths(deployer, *paths)
     location, *files = (resolver.resolve_path(source, path) for path in paths)
     return location, chart, tuple(file.path for file in files)

@@ -43,27 +43,27 @@ _NAMES = {
 _OPERATOR_ERROR = re.compile(r'map has no entry for key "\w+"|function "\w+" not defined')
 
 
-def read_resource_set(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a ResourceSet with inline inputs deploys."""
-    spec = read_spec(owner)
+    spec = read_spec(deployer)
     templates = []
     for step in (spec, *spec.get_maps("steps")):
         templates += [dump(resource.value) for resource in step.get_maps("resources")]
         templates += filter(None, [step.get_str("resourcesTemplate")])
-    inputs = _read_inputs(owner, spec)
+    inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
         raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT)
     source = ResourceSet(tuple(templates), tuple(inputs or [{}]))
     return replace(make_deploy_spec(source, spec, ""), is_applied_by_flux=True)
 
 
-def _read_inputs(owner: RenderedObject, spec: Fields) -> list[Mapping[str, Any]]:
-    provider = {"apiVersion": f"{_GROUP}/v1", "kind": owner.kind}
-    provider |= {"name": owner.name, "namespace": owner.namespace}
+def _read_inputs(deployer: RenderedObject, spec: Fields) -> list[Mapping[str, Any]]:
+    provider = {"apiVersion": f"{_GROUP}/v1", "kind": deployer.kind}
+    provider |= {"name": deployer.name, "namespace": deployer.namespace}
     inputs = [{**entry.value, "provider": provider} for entry in spec.get_maps("inputs")]
     if spec.get_map("inputStrategy").get_choice("name", "Flatten", "Permute") != "Permute":
         return list(inputs)
-    key = "_".join(re.findall("[a-z0-9]+", owner.name))
+    key = "_".join(re.findall("[a-z0-9]+", deployer.name))
     return [
         {key: entry, "id": str(zlib.adler32(f"{key}={index}".encode()))}
         for index, entry in enumerate(inputs)

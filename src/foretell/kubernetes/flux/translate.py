@@ -29,15 +29,15 @@ from foretell.reasons import Reason
 _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
-def read_kustomization(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a Kustomization deploys. `objects` are those that it may refer to."""
-    spec, resolver = read_spec(owner), ReferenceResolver(objects, owner.namespace)
+    spec, resolver = read_spec(deployer), ReferenceResolver(objects, deployer.namespace)
     overrides = spec.pick(
         "buildMetadata", "components", "images", "namePrefix", "nameSuffix", "patches"
     )
     if namespace := spec.get_str("targetNamespace"):
         overrides["namespace"] = namespace
-    reject_unknown_paths(owner, spec.get_str("path"), *spec.get_strs("components"))
+    reject_unknown_paths(deployer, spec.get_str("path"), *spec.get_strs("components"))
     for component in spec.get_strs("components"):
         if component.startswith("/") or parse_remote(component):
             raise AgentRejected("spec.components: a component path must be local and relative")
@@ -52,7 +52,7 @@ def read_kustomization(owner: RenderedObject, objects: Sequence[RenderedObject])
     absent = [data for data, is_optional in sources if is_optional and not data.is_in_git]
     return replace(
         make_deploy_spec(folder, spec, namespace),
-        variables=_read_variables(owner, post_build, [data for data, _ in sources], absent),
+        variables=_read_variables(deployer, post_build, [data for data, _ in sources], absent),
         lacks_references=not all(data.is_in_git for data, _ in sources),
         notes=tuple(data.describe_absence() for data in absent),
         is_applied_by_flux=True,
@@ -60,9 +60,9 @@ def read_kustomization(owner: RenderedObject, objects: Sequence[RenderedObject])
     )
 
 
-def reject_unknown_paths(owner: RenderedObject, *paths: str) -> None:
-    """Raise NotRenderable if only the cluster knows a part of one of the owner's paths."""
-    placeholders = list(list_own_placeholders(owner))
+def reject_unknown_paths(deployer: RenderedObject, *paths: str) -> None:
+    """Raise NotRenderable if only the cluster knows a part of one of the deployer's paths."""
+    placeholders = list(list_own_placeholders(deployer))
     for path in paths:
         if find_placeholders(placeholders, path):
             raise NotRenderable(
@@ -71,14 +71,14 @@ def reject_unknown_paths(owner: RenderedObject, *paths: str) -> None:
 
 
 def _read_variables(
-    owner: RenderedObject,
+    deployer: RenderedObject,
     post_build: Fields,
     sources: Sequence[ObjectData],
     absent: Sequence[ObjectData],
 ) -> Variables | None:
     """Return the variables of a `postBuild`, or None if Flux substitutes nothing."""
     entries = post_build.get_str_map("substitute")
-    own = ObjectData(owner.title, entries, placeholders=tuple(list_own_placeholders(owner)))
+    own = ObjectData(deployer.title, entries, placeholders=tuple(list_own_placeholders(deployer)))
     values: dict[str, str] = {}
     placeholders: dict[str, tuple[Placeholder, ...]] = {}
     for data in (*sources, own):

@@ -86,7 +86,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def list_sources(
         self, sides: ConfiguredSides[C], opened: Sequence[OpenSide], finder: InputFinder | None
     ) -> Sequence[Sequence[ObjectSource]]:
-        """Return the sources of each side that exists. The first one has no owner.
+        """Return the sources of each side that exists. The first one has no deployer.
 
         Return nothing if it's proven that the change can't affect them.
         """
@@ -127,7 +127,7 @@ class SourceAgent(KubernetesAgent[C]):
             if sides.current is None:
                 pairs = await self.add_deployed(pairs, sides, last_context)
 
-            # Work out what the owners do, for example if an Application is removed.
+            # Work out what the deployers do, for example if an Application is removed.
             cascade = await follow_cascade(pairs, self.tools.isolation)
             if installs := _list_installs(pairs, cascade, context):
                 pairs = await _render_installs(pairs, installs, last_context)

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Any
 
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.gitops.pairs import OwnerKey, Render, SourcePair, list_objects
+from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePair, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.text.wording import shorten
@@ -42,24 +42,24 @@ class RowSide:
     releases: list[tuple[str, ReleaseObjects]] = field(default_factory=list)
 
     def list_definitions(self) -> set[tuple[object, ...]]:
-        """Return the key, the text and the direct owner of each object in both renders."""
+        """Return the key, the text and the direct deployer of each object in both renders."""
         objects = *self.objects, *self.second_render
-        return {(item.key, item.text, item.owners[-1]) for item in objects}
+        return {(item.key, item.text, item.deployers[-1]) for item in objects}
 
 
 @dataclass(slots=True)
 class Row:
     """What one target shows. `sides` has one entry for each side that exists.
 
-    `titles` has `KIND/NAMESPACE/NAME` of the row's objects, and `owners` that of all Flux and Argo
-    CD objects above them. The title "" stands for the configured `path`. `pairs` are the sources
-    of the row's own Flux and Argo CD objects.
+    `titles` has `KIND/NAMESPACE/NAME` of the row's objects, and `deployers` that of all Flux and
+    Argo CD objects above them. The title "" stands for the configured `path`. `pairs` are the
+    sources of the row's own Flux and Argo CD objects.
     """
 
     name: str
     sides: list[RowSide]
     titles: set[str] = field(default_factory=set)
-    owners: set[str] = field(default_factory=set)
+    deployers: set[str] = field(default_factory=set)
     pairs: list[SourcePair] = field(default_factory=list)
     diagnostics: list[Diagnostic] = field(default_factory=list)
 
@@ -72,7 +72,7 @@ class Row:
 
 
 def is_application_title(title: str) -> bool:
-    """Return whether the title of an owner is that of an application."""
+    """Return whether the title of a deployer is that of an application."""
     return any(title.startswith(f"{kind}/") for _, kind in _APPLICATION_TYPES)
 
 
@@ -108,11 +108,11 @@ def name_rows(
 
 def divide_into_rows(
     sides: Sequence[Sequence[Render]],
-    rules: Sequence[Mapping[OwnerKey, ReleaseObjects]],
+    rules: Sequence[Mapping[DeployerKey, ReleaseObjects]],
     row_names: Mapping[str, str],
     listed: Iterable[str],
 ) -> dict[str, Row]:
-    """Return the rows by name, with their objects. `rules` are those of each side's owners.
+    """Return the rows by name, with their objects. `rules` are those of each side's deployers.
 
     `row_names` maps the titles of applications to rows. The names in `listed` get a row even if no
     application has them. An object that moves between applications belongs to its new one, so it
@@ -130,18 +130,18 @@ def divide_into_rows(
         row_by_key[item.key] = rows[_list_row_names(item, row_names)[-1]]
     for item in objects:
         row_by_key[item.key].titles.add(item.title)
-        row_by_key[item.key].owners.update(item.owners)
+        row_by_key[item.key].deployers.update(item.deployers)
 
     # Give each row its share of each side.
-    rows_by_title = _index_rows(rows.values(), with_owners=True)
+    rows_by_title = _index_rows(rows.values(), with_deployers=True)
     for index, side in enumerate(sides):
         for render in side:
             for item in render.objects:
                 row_by_key[item.key].sides[index].objects.append(item)
             for item in render.second_render:
                 row_by_key[item.key].sides[index].second_render.append(item)
-        for (cluster, owner), release in rules[index].items():
-            for row in rows_by_title[owner]:
+        for (cluster, deployer), release in rules[index].items():
+            for row in rows_by_title[deployer]:
                 row.sides[index].releases.append((cluster, release))
         _add_nested(side, {name: row.sides[index] for name, row in rows.items()}, row_names)
     return rows
@@ -151,9 +151,9 @@ def _list_new_definitions(
     before: Iterable[Render], after: Iterable[Render]
 ) -> list[RenderedObject]:
     """Return the objects that a Flux or Argo CD object adds or changes."""
-    known = {(item.owners[-1], item.key, item.text) for item in list_objects(before)}
-    owned = (item for item in list_objects(after) if item.owners[-1])
-    return [item for item in owned if (item.owners[-1], item.key, item.text) not in known]
+    known = {(item.deployers[-1], item.key, item.text) for item in list_objects(before)}
+    owned = (item for item in list_objects(after) if item.deployers[-1])
+    return [item for item in owned if (item.deployers[-1], item.key, item.text) not in known]
 
 
 def _add_nested(
@@ -179,10 +179,10 @@ def list_releases(
     """Yield a row's releases in one cluster, each with its share of `objects`."""
     groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
     for item in objects:
-        groups[item.owners[-1], item.is_in_crds].append(item)
+        groups[item.deployers[-1], item.is_in_crds].append(item)
     for release_cluster, release in side.releases:
         if release_cluster == cluster:
-            templates, crds = groups[release.owner, False], groups[release.owner, True]
+            templates, crds = groups[release.deployer, False], groups[release.deployer, True]
             yield replace(
                 release,
                 text=join_documents(templates) if release.deployer_rules.runs_helm else "",
@@ -194,15 +194,15 @@ def list_releases(
 def _list_row_names(item: RenderedObject, row_names: Mapping[str, str]) -> list[str]:
     """Return the names of the rows from the cluster's down to the object's own."""
     is_application = (item.group, item.kind) in _APPLICATION_TYPES
-    titles = (*item.owners, item.title) if is_application else item.owners
+    titles = (*item.deployers, item.title) if is_application else item.deployers
     return [CLUSTER_ROW, *(row_names[title] for title in titles if title in row_names)]
 
 
-def _index_rows(rows: Iterable[Row], *, with_owners: bool) -> Mapping[str, list[Row]]:
-    """Return by title the rows that have the object or, `with_owners`, one that it deploys."""
+def _index_rows(rows: Iterable[Row], *, with_deployers: bool) -> Mapping[str, list[Row]]:
+    """Return by title the rows that have the object or, `with_deployers`, one that it deploys."""
     rows_by_title = defaultdict(list)
     for row in rows:
-        titles = row.titles | row.owners if with_owners else row.titles
+        titles = row.titles | row.deployers if with_deployers else row.titles
         for title in titles:
             rows_by_title[title].append(row)
     return rows_by_title
@@ -221,11 +221,11 @@ def assign_to_rows(
     rows aren't shown. A listed row without objects gets all diagnostics, because it may be in any
     of them.
     """
-    own_rows = _index_rows(rows.values(), with_owners=False)
+    own_rows = _index_rows(rows.values(), with_deployers=False)
     for pair in pairs:
         for row in own_rows[pair.source.title] or [rows[CLUSTER_ROW]]:
             row.pairs.append(pair)
-    rows_below = _index_rows(rows.values(), with_owners=True) if inherit else own_rows
+    rows_below = _index_rows(rows.values(), with_deployers=True) if inherit else own_rows
     for diagnostic in diagnostics:
         index = rows_below if diagnostic.hides_objects else own_rows
         for row in index[diagnostic.subject] or [rows[CLUSTER_ROW]]:

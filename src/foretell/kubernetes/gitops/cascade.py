@@ -1,6 +1,6 @@
-"""Follow a change from each owner to the owners that it deploys.
+"""Follow a change from each deployer to the deployers that it deploys.
 
-Rows are compared one by one. But what an owner does also depends on objects of other rows: on its
+Rows are compared one by one. But what a deployer does also depends on objects of other rows: on its
 own manifest, on what that refers to, and on Namespaces and CRDs. This module decides those first.
 """
 
@@ -8,22 +8,22 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from foretell.kubernetes.diff.deployers import remove_ignored_fields
 from foretell.kubernetes.diff.effects import (
     Claim,
     DeletedScope,
+    DeployerChange,
     ObjectCase,
-    OwnerChange,
     Prediction,
     decide_effect,
     find_scope,
-    pair_owners,
+    pair_deployers,
 )
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE
-from foretell.kubernetes.diff.owners import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
-from foretell.kubernetes.gitops.pairs import OwnerKey, Render, SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.specs import RemoteChart
@@ -33,28 +33,28 @@ from foretell.text.nested import is_equal
 
 _Key = tuple[str, ...]
 _MAX_ROUNDS = 5
-"""A deleted Namespace can hold an owner, which in turn deletes a Namespace, and so on."""
+"""A deleted Namespace can hold a deployer, which in turn deletes a Namespace, and so on."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cascade:
-    """What a change does to the owners of a target.
+    """What a change does to the deployers of a target.
 
-    `current` and `proposed` have the owners' rules, with the consequences added. `disturbed` are
-    the owners that may change objects although their sources stay the same. `installs` are the Helm
-    releases that aren't upgrades.
+    `current` and `proposed` have the deployers' rules, with the consequences added. `disturbed` are
+    the deployers that may change objects although their sources stay the same. `installs` are the
+    Helm releases that aren't upgrades.
     """
 
-    current: Mapping[OwnerKey, ReleaseObjects]
-    proposed: Mapping[OwnerKey, ReleaseObjects]
+    current: Mapping[DeployerKey, ReleaseObjects]
+    proposed: Mapping[DeployerKey, ReleaseObjects]
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]]
-    disturbed: frozenset[OwnerKey]
-    installs: frozenset[OwnerKey]
+    disturbed: frozenset[DeployerKey]
+    installs: frozenset[DeployerKey]
 
 
 async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
-    """Return the effects on the owners."""
-    if len(pairs.pairs) == 1:  # no owner has rules that a repository's author wrote
+    """Return the effects on the deployers."""
+    if len(pairs.pairs) == 1:  # no deployer has rules that a repository's author wrote
         return _follow(pairs)
     outlines = [
         replace(pair, before=_make_outlines(pair.before), after=_make_outlines(pair.after))
@@ -76,33 +76,40 @@ def _follow(pairs: SourcePairs) -> Cascade:
     for _ in range(_MAX_ROUNDS):
         if not follower.run_round():
             break
-    before: dict[OwnerKey, ReleaseObjects] = {}
-    after: dict[OwnerKey, ReleaseObjects] = {}
+    before: dict[DeployerKey, ReleaseObjects] = {}
+    after: dict[DeployerKey, ReleaseObjects] = {}
     disturbed = set()
-    for key, owner in follower.owners.items():
-        if owner.current:
-            before[key] = owner.current
-        if owner.proposed:
-            after[key] = owner.proposed
-        if owner.is_deleted or owner.is_reinstalled or owner.is_resumed:
+    for key, deployer in follower.deployers.items():
+        if deployer.current:
+            before[key] = deployer.current
+        if deployer.proposed:
+            after[key] = deployer.proposed
+        if deployer.is_deleted or deployer.is_reinstalled or deployer.is_resumed:
             disturbed.add(key)
     installs = set()
     for cluster in {cluster for cluster, _ in after}:
-        for owner in pair_owners(_select(before, cluster), _select(after, cluster)):
-            if owner.proposed and owner.proposed.deployer_rules.runs_helm and owner.is_install:
-                installs.add((cluster, owner.proposed.owner))
+        for deployer in pair_deployers(_select(before, cluster), _select(after, cluster)):
+            if (
+                deployer.proposed
+                and deployer.proposed.deployer_rules.runs_helm
+                and deployer.is_install
+            ):
+                installs.add((cluster, deployer.proposed.deployer))
     return Cascade(before, after, follower.scopes, frozenset(disturbed), frozenset(installs))
 
 
-def _select(releases: Mapping[OwnerKey, ReleaseObjects], cluster: str) -> list[ReleaseObjects]:
+def _select(releases: Mapping[DeployerKey, ReleaseObjects], cluster: str) -> list[ReleaseObjects]:
     return [release for key, release in releases.items() if key[0] == cluster]
 
 
 class _Follower:
-    """Has the state of each owner, and the deleted Namespaces and CRDs of each cluster."""
+    """Has the state of each deployer, and the deleted Namespaces and CRDs of each cluster."""
 
     def __init__(self, pairs: SourcePairs) -> None:
-        self._current, self._proposed = _index_owners(pairs.current), _index_owners(pairs.proposed)
+        self._current, self._proposed = (
+            _index_deployers(pairs.current),
+            _index_deployers(pairs.proposed),
+        )
         left_out = find_left_out_objects(pairs)
         self._old = _index_objects(pairs.current, left_out.current)
         self._new = _index_objects(pairs.proposed, left_out.proposed)
@@ -115,32 +122,33 @@ class _Follower:
 
         self._changed = set[_Key]()
         self._references: list[RenderedObject] = []
-        self._changed_elsewhere = set[OwnerKey]()
-        manifests = {source.owner.key for source in self._sources.values() if source.owner}
+        self._changed_elsewhere = set[DeployerKey]()
+        manifests = {source.deployer.key for source in self._sources.values() if source.deployer}
         for key in self._old.keys() | self._new.keys():
             if _describe(self._old.get(key, ())) == _describe(self._new.get(key, ())):
                 continue
             self._changed.add(key)
             definitions = self._list_definitions(key)
             self._references += filter(_may_be_referenced, definitions)
-            # An owner's own manifest is compared in its row, and a moved object in its new owner's.
-            owners = set(map(_get_owner_key, definitions))
-            if key in manifests or len(owners) > 1:
-                self._changed_elsewhere |= owners
+            # A deployer's own manifest is compared in its row, and a moved object in its new
+            # deployer's.
+            deployers = set(map(_get_deployer_key, definitions))
+            if key in manifests or len(deployers) > 1:
+                self._changed_elsewhere |= deployers
 
         self._filled = {
-            _get_owner_key(item) for item in list_objects(pairs.proposed) if not item.is_hook
+            _get_deployer_key(item) for item in list_objects(pairs.proposed) if not item.is_hook
         }
         self._titles = {title for _, title in self._proposed}
-        self.owners = {key: self._read_owner(key) for key in self._sources}
+        self.deployers = {key: self._read_deployer(key) for key in self._sources}
         self.scopes: dict[str, tuple[DeletedScope, ...]] = {}
 
     def run_round(self) -> bool:
-        """Update `owners` from the top down, and then `scopes`. Return whether one changed."""
+        """Update `deployers` from the top down, and then `scopes`. Return whether one changed."""
         previous = self._get_state()
-        for key, source in sorted(self._sources.items(), key=lambda item: len(item[1].owners)):
-            if source.owner and source.has_manifest:
-                self.owners[key] = self._follow(self._read_owner(key), source.owner)
+        for key, source in sorted(self._sources.items(), key=lambda item: len(item[1].deployers)):
+            if source.deployer and source.has_manifest:
+                self.deployers[key] = self._follow(self._read_deployer(key), source.deployer)
         scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
         for *_, item in self._old.values():
             if item.identity.group_kind in (NAMESPACE, CRD):
@@ -151,10 +159,12 @@ class _Follower:
         return self._get_state() != previous
 
     def _get_state(self) -> object:
-        return [(owner.current, owner.proposed) for owner in self.owners.values()], self.scopes
+        return [
+            (deployer.current, deployer.proposed) for deployer in self.deployers.values()
+        ], self.scopes
 
-    def _read_owner(self, key: OwnerKey) -> OwnerChange:
-        """Return an owner with the facts about its own objects."""
+    def _read_deployer(self, key: DeployerKey) -> DeployerChange:
+        """Return a deployer with the facts about its own objects."""
         before, after = self._current.get(key), self._proposed.get(key)
         proposed = None
         if after:
@@ -164,47 +174,49 @@ class _Follower:
                 has_changed_files=after.source.title in self._with_changed_files,
                 has_other_changes=key in self._changed_elsewhere,
             )
-        return OwnerChange(_read_rules(before) if before else None, proposed)
+        return DeployerChange(_read_rules(before) if before else None, proposed)
 
-    def _follow(self, owner: OwnerChange, manifest: RenderedObject) -> OwnerChange:
-        """Return the owner with the consequences of what happens to its own manifest."""
+    def _follow(self, deployer: DeployerChange, manifest: RenderedObject) -> DeployerChange:
+        """Return the deployer with the consequences of what happens to its own manifest."""
         prediction = self._decide(manifest.key)
-        current, proposed = owner.current, owner.proposed
+        current, proposed = deployer.current, deployer.proposed
         if proposed is None:
-            return OwnerChange(self._follow_removal(owner.latest, prediction.effect), None)
+            return DeployerChange(self._follow_removal(deployer.latest, prediction.effect), None)
         if prediction.effect is Effect.DELETED:
             hold = f"its {proposed.kind} is deleted"
-            return OwnerChange(current, replace(proposed, is_recreated=True, hold=hold))
+            return DeployerChange(current, replace(proposed, is_recreated=True, hold=hold))
         if prediction.effect is Effect.RECREATED:
-            return OwnerChange(current, replace(proposed, is_recreated=True))
-        inputs = list(self._list_changed_inputs(owner, manifest, prediction))
+            return DeployerChange(current, replace(proposed, is_recreated=True))
+        inputs = list(self._list_changed_inputs(deployer, manifest, prediction))
         withheld = next(filter(None, inputs), "")
         if withheld and (all(inputs) or current is None):
-            return OwnerChange(current, replace(proposed, hold=withheld))
+            return DeployerChange(current, replace(proposed, hold=withheld))
         delay = f"only in part, because {withheld}" if withheld else prediction.reason
         delay = proposed.deployer_rules.delay or delay
-        return OwnerChange(
+        return DeployerChange(
             current, replace(proposed, deployer_rules=replace(proposed.deployer_rules, delay=delay))
         )
 
     def _follow_removal(self, release: ReleaseObjects, effect: Effect) -> ReleaseObjects:
-        """Return an owner that leaves a cluster. `effect` is that on its own manifest."""
+        """Return a deployer that leaves a cluster. `effect` is that on its own manifest."""
         if effect in (Effect.DELETED, Effect.RECREATED):
             return release
         if effect is Effect.NOT_APPLIED:
             return replace(release, hold=f"the change of its {release.kind} isn't applied")
-        has_moved = release.owner in self._titles
+        has_moved = release.deployer in self._titles
         reason = "its destination changes" if has_moved else f"its {release.kind} stays"
         return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
 
     def _list_changed_inputs(
-        self, owner: OwnerChange, manifest: RenderedObject, prediction: Prediction
+        self, deployer: DeployerChange, manifest: RenderedObject, prediction: Prediction
     ) -> Iterator[str]:
-        """Yield for each changed input of an owner why it doesn't arrive, or "" if it does."""
-        release = owner.latest
+        """Yield for each changed input of a deployer why it doesn't arrive, or "" if it does."""
+        release = deployer.latest
         # A source has to fetch the commit that suspends it.
-        sides = filter(None, (owner.current, owner.proposed))
-        is_frozen = owner.current and all(side.deployer_rules.source_suspension for side in sides)
+        sides = filter(None, (deployer.current, deployer.proposed))
+        is_frozen = deployer.current and all(
+            side.deployer_rules.source_suspension for side in sides
+        )
         source_suspension = release.deployer_rules.source_suspension if is_frozen else ""
         if prediction.effect is Effect.NOT_APPLIED:
             yield f"the change of its {release.kind} isn't applied"
@@ -212,7 +224,7 @@ class _Follower:
             yield ""
         if release.has_changed_files:
             yield source_suspension
-        if owner.current is None:
+        if deployer.current is None:
             return
         for item in self._references:
             if item.cluster == manifest.cluster and item.name in manifest.text:
@@ -225,21 +237,23 @@ class _Follower:
         return [*self._old.get(key, ()), *self._new.get(key, ())]
 
     def _list_claims(self, definitions: Iterable[RenderedObject]) -> list[Claim]:
-        return [Claim(self.owners[_get_owner_key(item)], item.is_in_crds) for item in definitions]
+        return [
+            Claim(self.deployers[_get_deployer_key(item)], item.is_in_crds) for item in definitions
+        ]
 
     def _decide(self, key: _Key) -> Prediction:
-        """Return what happens to an object, given what is known about its owners so far."""
+        """Return what happens to an object, given what is known about its deployers so far."""
         old, new = self._old.get(key, []), self._new.get(key, [])
         if not (old or new):
             return Prediction(Effect.NONE)
         item = (new or old)[-1]
         # A CRD that moves from `templates/` to `crds/` leaves its release.
-        managed = {other.owners for other in old if not other.is_in_crds}
-        new = [other for other in new if not (other.is_in_crds and other.owners in managed)]
+        managed = {other.deployers for other in old if not other.is_in_crds}
+        new = [other for other in new if not (other.is_in_crds and other.deployers in managed)]
         old_claims, new_claims = self._list_claims(old), self._list_claims(new)
         scope = find_scope(self.scopes.get(item.cluster, ()), item.identity)
         is_uninstalled = any(
-            claim.owner.is_deleted or claim.owner.is_reinstalled for claim in old_claims
+            claim.deployer.is_deleted or claim.deployer.is_reinstalled for claim in old_claims
         )
         if not (key in self._changed or scope or is_uninstalled):
             return Prediction(Effect.NONE)
@@ -247,23 +261,23 @@ class _Follower:
         after = new[-1].value if new else None
         case = ObjectCase(before, after, old_claims, new_claims, not is_equal(before, after))
         if before and after and case.is_changed:
-            deployer_rules = new_claims[-1].owner.latest.deployer_rules
+            deployer_rules = new_claims[-1].deployer.latest.deployer_rules
             pair = remove_ignored_fields(Pair(item.identity, before, after), deployer_rules, {})
             case = replace(case, is_ignored=is_equal(pair.before, pair.after))
         return decide_effect(replace(case, scope=scope))
 
 
-def _index_owners(renders: Iterable[Render]) -> dict[OwnerKey, Render]:
+def _index_deployers(renders: Iterable[Render]) -> dict[DeployerKey, Render]:
     return {render.source.key: render for render in renders if render.source.rules}
 
 
 def _read_rules(render: Render) -> ReleaseObjects:
-    """Return an owner's rules, with the charts that its render or else its spec names."""
+    """Return a deployer's rules, with the charts that its render or else its spec names."""
     assert render.source.rules
     rules, release = replace(render.source.rules, charts=render.charts), render.source.helm_release
     if release and render.charts:
         chart = render.charts[0]
-        if render.source.owner is None:  # the user's own helm deploys it
+        if render.source.deployer is None:  # the user's own helm deploys it
             rules = replace(
                 rules,
                 deployer_rules=replace(
@@ -288,11 +302,11 @@ def _index_objects(
 
 
 def _describe(definitions: Sequence[RenderedObject]) -> set[tuple[str, str, bool]]:
-    return {(item.text, item.owners[-1], item.is_in_crds) for item in definitions}
+    return {(item.text, item.deployers[-1], item.is_in_crds) for item in definitions}
 
 
-def _get_owner_key(item: RenderedObject) -> OwnerKey:
-    return item.cluster, item.owners[-1]
+def _get_deployer_key(item: RenderedObject) -> DeployerKey:
+    return item.cluster, item.deployers[-1]
 
 
 def _may_be_referenced(item: RenderedObject) -> bool:

@@ -35,8 +35,8 @@ from foretell.kubernetes.gitops.incomparable import (
 )
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
-from foretell.kubernetes.gitops.uses import lacks_only_owners, list_idle_uses, list_uses
-from foretell.kubernetes.helm.rule_input import changes_an_owner
+from foretell.kubernetes.gitops.uses import lacks_only_deployers, list_idle_uses, list_uses
+from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
@@ -193,7 +193,7 @@ class RowComparer:
         row_objects: dict[str, list[KubeObject]] = {}
         parents = set[str]()
         for row in rows:
-            parents |= row.owners - row.titles  # the owners that another row shows
+            parents |= row.deployers - row.titles  # the deployers that another row shows
             if row.name != CLUSTER_ROW:  # all other rows are nested in it
                 own: list[RenderedObject] = []
                 for side in row.sides:
@@ -254,11 +254,11 @@ class RowComparer:
         titles = set[str]()
         for pair in pairs:
             for render in pair.renders:
-                titles.update(render.source.owners)
+                titles.update(render.source.deployers)
         for render in self.pairs.renders:
-            owner = render.source.owner
-            if owner and owner.title in titles:
-                for reference in list_references(owner, ()):
+            deployer = render.source.deployer
+            if deployer and deployer.title in titles:
+                for reference in list_references(deployer, ()):
                     if reference.kind == "ConfigMap":
                         titles.add(f"ConfigMap/{reference.namespace}/{reference.name}")
         return frozenset(titles)
@@ -293,7 +293,7 @@ class RowComparer:
             diagnostics.append(_ADMISSION_POLICIES)
         if result.has_changes and not self.pairs.skipped_neighbors.keys().isdisjoint(clusters):
             diagnostics.append(_SKIPPED_NEIGHBORS)
-        is_followed = self.target.config.follow or not changes_an_owner(result)
+        is_followed = self.target.config.follow or not changes_a_deployer(result)
         results = [result]
         if any(
             diagnostic.hides_objects or diagnostic.is_assumption for diagnostic in row.diagnostics
@@ -380,10 +380,10 @@ class RowComparer:
 
         objects = list(filter(is_compared, side.objects))
         overwritten = find_overwritten_objects(objects, other_side.objects)
-        overwritten_keys = {(item.key, item.owners) for item in overwritten}
+        overwritten_keys = {(item.key, item.deployers) for item in overwritten}
 
         def is_shown(item: RenderedObject) -> bool:
-            return is_compared(item) and (item.key, item.owners) not in overwritten_keys
+            return is_compared(item) and (item.key, item.deployers) not in overwritten_keys
 
         text = _join_unique(filter(is_shown, objects))
         second_render = _join_unique(filter(is_shown, side.second_render))
@@ -488,13 +488,13 @@ class RowComparer:
             remotes=tuple(remotes),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
             uses=tuple(list_uses(self.pairs, self.target.config, row, mask, self.target.changes)),
-            lacks_only_owners=not diff.failure and lacks_only_owners(row, diff.diagnostics),
+            lacks_only_deployers=not diff.failure and lacks_only_deployers(row, diff.diagnostics),
         )
 
 
 def _has_others(row: Row) -> bool:
     """Return whether other rows or releases have objects that belong to the same target."""
-    has_releases = any(pair.source.owner and not pair.source.has_manifest for pair in row.pairs)
+    has_releases = any(pair.source.deployer and not pair.source.has_manifest for pair in row.pairs)
     return has_releases or any(side.related for side in row.sides)
 
 
@@ -509,7 +509,7 @@ def _list_own_releases(row: Row, side: Manifests | None) -> list[ReleaseObjects]
     if side is None:
         return []
     titles = {pair.source.title for pair in row.pairs}
-    return [release for release in side.releases if release.owner in titles]
+    return [release for release in side.releases if release.deployer in titles]
 
 
 def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:

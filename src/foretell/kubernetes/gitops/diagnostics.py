@@ -76,18 +76,20 @@ class TargetChange:
         return {item.title for item in self.edited_objects}
 
     @cached_property
-    def edited_owners(self) -> set[str]:
-        return {item.owners[-1] for item in self.edited_objects}
+    def edited_deployers(self) -> set[str]:
+        return {item.deployers[-1] for item in self.edited_objects}
 
     @cached_property
-    def _pairs_by_owners(self) -> dict[tuple[str, ...], SourcePair]:
-        return {pair.source.owners: pair for pair in self.pairs.pairs}
+    def _pairs_by_deployers(self) -> dict[tuple[str, ...], SourcePair]:
+        return {pair.source.deployers: pair for pair in self.pairs.pairs}
 
     def find_ancestors(self, pair: SourcePair) -> list[SourcePair]:
         """Return the sources that lead to this one, the outermost first."""
-        owners = pair.source.owners
-        chains = (owners[:length] for length in range(1, len(owners)))
-        return [self._pairs_by_owners[chain] for chain in chains if chain in self._pairs_by_owners]
+        deployers = pair.source.deployers
+        chains = (deployers[:length] for length in range(1, len(deployers)))
+        return [
+            self._pairs_by_deployers[chain] for chain in chains if chain in self._pairs_by_deployers
+        ]
 
 
 def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]:
@@ -131,7 +133,7 @@ def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
     """
     if problem.missing_value and problem.missing_value.origin is ValueOrigin.UNKNOWN:
         return False
-    return problem.has_placeholder and pair.before is None and not pair.source.owner
+    return problem.has_placeholder and pair.before is None and not pair.source.deployer
 
 
 def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
@@ -218,7 +220,7 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
 
 
 def _has_same_destination(pair: SourcePair) -> bool:
-    """Return whether the owner does the same to a rendered object, such as adding labels."""
+    """Return whether the deployer does the same to a rendered object, such as adding labels."""
     if not (pair.before and pair.after):
         return False
     old, new = pair.before.source.spec, pair.after.source.spec
@@ -230,10 +232,10 @@ def _has_same_destination(pair: SourcePair) -> bool:
 
 def _may_be_due_to_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     """Return whether a generated source has the local cluster's name, which a Secret can change."""
-    owner = pair.source.owner
-    if change.knows_clusters or not (owner and "ApplicationSet/" in owner.owners[-1]):
+    deployer = pair.source.deployer
+    if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployers[-1]):
         return False
-    sources = [get_field(owner.value, "spec", key) for key in ("source", "sources")]
+    sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
 
 
@@ -317,7 +319,13 @@ def _assume_own_source(name: str, title: str) -> Diagnostic:
 def _diagnose_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """Otherwise, a pull request could add this Kustomization to hide files from the rules."""
     before, after = pair.before, pair.after
-    if before and after and not pair.source.owner and after.replaced_by and not before.replaced_by:
+    if (
+        before
+        and after
+        and not pair.source.deployer
+        and after.replaced_by
+        and not before.replaced_by
+    ):
         detail = "it now deploys the planned path, so files that Flux skips aren't compared"
         yield Diagnostic(Reason.TIMING, detail, after.replaced_by)
 
@@ -356,7 +364,7 @@ def _diagnose_hidden_values_of_charts(
     differing = set(placeholders) - set(previous)
     with_new_value = {other for other in differing if other.text in previous_texts}
     yield from _diagnose_placeholders(title, with_new_value, differing - with_new_value, change)
-    if not (before and previous) or title in change.edited_owners:
+    if not (before and previous) or title in change.edited_deployers:
         return
     changes_templates = before.charts[0].templates_digest != after.charts[0].templates_digest
     if changes_templates or before.values != after.values:

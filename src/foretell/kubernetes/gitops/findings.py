@@ -66,7 +66,7 @@ class ComparedClusters:
                 lacks_neighbors=name in self.pairs.skipped_neighbors,
                 kube_version="" if name else self.kube_version,
                 placeholders=self.placeholders,
-                rendered_owners=complete,
+                rendered_deployers=complete,
                 argo_objects=argo_objects,
             )
             review = await collect_findings(cluster, isolation, self.api_servers)

@@ -31,7 +31,7 @@ from foretell.kubernetes.helm.live_secrets import (
     swap_placeholders,
 )
 from foretell.kubernetes.helm.render import LiveRelease, read_live_release
-from foretell.kubernetes.helm.rule_input import changes_an_owner
+from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import FolderConfig
@@ -54,7 +54,7 @@ _PLACEHOLDER_HINT = (
     "*** may be a placeholder that the chart got in place of a secret. If the chart expects a "
     "certain format, add `placeholder` to the secret's reference in the inventory"
 )
-_HAS_OWNERS_NOTE = (
+_HAS_DEPLOYERS_NOTE = (
     "the chart has Flux or Argo CD objects. To compare what they deploy, use the agent "
     "`manifests` and set `helm` in its config"
 )
@@ -221,8 +221,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         (pair,) = pairs.pairs
         objects = pair.renders[-1].objects
         if any((item.group, item.kind) in SPEC_READERS for item in objects):
-            diff = replace(diff, notes=(*diff.notes, _HAS_OWNERS_NOTE))
-        if changes_an_owner(diff.results[0]):
+            diff = replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
+        if changes_a_deployer(diff.results[0]):
             diff = replace(diff, is_input_complete=False)
         is_live = pair.before is not None and sides.current is None
         if is_live or not pair.renders[-1].charts:

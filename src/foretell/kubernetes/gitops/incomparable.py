@@ -122,20 +122,21 @@ def _select_objects(
 ) -> frozenset[RenderedObject]:
     """Return the objects that the other side may only seem to lack, or to have in another form.
 
-    `incomplete` are the owners that lack objects there, and `refused` those that Flux won't apply.
+    `incomplete` are the deployers that lack objects there, and `refused` those that Flux won't
+    apply.
     """
     other_objects = list_objects(other_side)
     other_keys = {item.key for item in other_objects}
     other_texts = {item.text for item in other_objects}
     selected = set()
     for item in list_objects(side, with_second_render=True):
-        owners, direct_owner = set(item.owners), item.owners[-1]
+        deployers, direct_deployer = set(item.deployers), item.deployers[-1]
         # Kustomize adds prefixes, suffixes and a hash to a generator's name.
         is_generated = item.kind in ("ConfigMap", "Secret") and any(
-            owner == direct_owner and name in item.name for owner, name in generators
+            deployer == direct_deployer and name in item.name for deployer, name in generators
         )
-        is_missing = item.key not in other_keys and bool(owners & incomplete)
-        is_unsure = is_generated or bool(owners & refused)
+        is_missing = item.key not in other_keys and bool(deployers & incomplete)
+        is_unsure = is_generated or bool(deployers & refused)
         if is_missing or (is_unsure and item.text not in other_texts):
             selected.add(item)
     return frozenset(selected)
@@ -174,7 +175,7 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
         before = current_objects.get(item.key, item)
         if before.text == item.text:
             return item
-        siblings = [other for other in incomparable if other.owners[-1] == item.owners[-1]]
+        siblings = [other for other in incomparable if other.deployers[-1] == item.deployers[-1]]
         value = _revert_names(before.value, item.value, siblings)
         if (text := dump(value)) != item.text:
             detail = "references to objects that only one side can render aren't compared"
@@ -231,7 +232,7 @@ def _is_original_name(name: str, item: RenderedObject) -> bool:
 def diagnose_left_out_objects(
     pairs: SourcePairs, left_out: LeftOut, failing: Collection[str]
 ) -> Iterator[Diagnostic]:
-    """Yield a diagnostic for each object that is left out, unless a `failing` owner explains it."""
+    """Report each object that is left out, unless a `failing` deployer explains it."""
     sides = (
         (left_out.proposed, pairs.current, "added"),
         (left_out.current, pairs.proposed, "deleted"),
@@ -241,7 +242,7 @@ def diagnose_left_out_objects(
             continue
         keys = {item.key for item in list_objects(other_side)}
         for item in objects:
-            if action == "added" or not any(owner in failing for owner in item.owners):
+            if action == "added" or not any(deployer in failing for deployer in item.deployers):
                 change = "modified" if item.key in keys else action
                 detail = f"may be {change}, but one side isn't fully rendered"
                 yield Diagnostic(Reason.ONE_SIDE, detail, item.title)
@@ -250,13 +251,13 @@ def diagnose_left_out_objects(
 def find_overwritten_objects(
     objects: Iterable[RenderedObject], other_side: Iterable[RenderedObject]
 ) -> list[RenderedObject]:
-    """Return the definitions to skip for objects whose owners overwrite each other.
+    """Return the definitions to skip for objects whose deployers overwrite each other.
 
     The one to compare is the last that the other side doesn't have, or else the last one.
     """
     other_texts = {item.text for item in other_side}
     overwritten = []
-    for definitions in filter(_have_separate_owners, _group_definitions(objects).values()):
+    for definitions in filter(_have_separate_deployers, _group_definitions(objects).values()):
         changed = [item for item in definitions if item.text not in other_texts]
         compared = (changed or definitions)[-1]
         overwritten += [item for item in definitions if item.text != compared.text]
@@ -275,7 +276,7 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
             if len(texts) == 1:
                 continue
             other_texts, title = {item.text for item in other.get(key, ())}, definitions[0].title
-            if not _have_separate_owners(definitions):
+            if not _have_separate_deployers(definitions):
                 if texts != other_texts:
                     detail = "it has several definitions. Plan each cluster as its own target"
                     yield Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, title)
@@ -284,18 +285,18 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
                 yield Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, title)
 
 
-def _have_separate_owners(definitions: Sequence[RenderedObject]) -> bool:
+def _have_separate_deployers(definitions: Sequence[RenderedObject]) -> bool:
     """Return whether several Flux or Argo CD objects define the object, each of them once.
 
-    A definition without an owner comes from the target's own `path`. It may only repeat that of
-    an owner, which then deploys that path.
+    A definition without a deployer comes from the target's own `path`. It may only repeat that of
+    a deployer, which then deploys that path.
     """
-    owned = [item for item in definitions if item.owners[-1]]
+    owned = [item for item in definitions if item.deployers[-1]]
     owned_texts = {item.text for item in owned}
     if any(item.text not in owned_texts for item in definitions):
         return False
-    owners = {item.owners[-1] for item in owned}
-    return len(owners) > 1 and len(owners) == len(owned)
+    deployers = {item.deployers[-1] for item in owned}
+    return len(deployers) > 1 and len(deployers) == len(owned)
 
 
 def _group_definitions(

@@ -20,15 +20,15 @@ _DEPLOYABLE_FILE = re.compile(
 async def find_source_inputs(
     inspector: SourceInspector, source: ObjectSource, candidates: Sequence[RenderedObject]
 ) -> Inputs:
-    """Return the inputs of a source. Its owner may refer to the `candidates`."""
+    """Return the inputs of a source. Its deployer may refer to the `candidates`."""
     spec = source.spec
     if isinstance(spec, RenderProblem):
-        if not (source.owner and source.has_manifest):
+        if not (source.deployer and source.has_manifest):
             return source.inputs
-        inputs = await find_owner_inputs(inspector, source.owner, candidates)
+        inputs = await find_deployer_inputs(inspector, source.deployer, candidates)
         for item in candidates:
             if item.kind == "HelmChart" and flux.FluxReference.to(item) in source.references:
-                inputs |= await find_owner_inputs(inspector, item, candidates)
+                inputs |= await find_deployer_inputs(inspector, item, candidates)
         return inputs
     # The names of the objects that it refers to would make it look like their source.
     variables = spec.variables and Variables(spec.variables.values)
@@ -41,17 +41,17 @@ async def find_source_inputs(
     return inputs
 
 
-async def find_owner_inputs(
-    inspector: SourceInspector, owner: RenderedObject, candidates: Sequence[RenderedObject] = ()
+async def find_deployer_inputs(
+    inspector: SourceInspector, deployer: RenderedObject, candidates: Sequence[RenderedObject] = ()
 ) -> Inputs:
-    """Return what the sources of an owner may read, if Foretell can't render all of them."""
+    """Return what the sources of a deployer may read, if Foretell can't render all of them."""
     finder = inspector.finder
-    if owner.group == "argoproj.io":
-        paths = await finder.compute(owner.text, argo.list_paths, owner)
+    if deployer.group == "argoproj.io":
+        paths = await finder.compute(deployer.text, argo.list_paths, deployer)
         return await inspector.find_possible_inputs(paths)
-    in_cluster = [item for item in candidates if item.cluster == owner.cluster]
+    in_cluster = [item for item in candidates if item.cluster == deployer.cluster]
     sources = [item for item in in_cluster if "source." in item.group]
-    locations = await finder.isolation.run(flux.list_paths, owner, sources)
+    locations = await finder.isolation.run(flux.list_paths, deployer, sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))
 
 

@@ -119,7 +119,7 @@ def _list_known(pairs: SourcePairs) -> list[list[RenderedObject]]:
 
 
 def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
-    """Return by owner the variables that one side knows and the other doesn't, or that move.
+    """Return by deployer the variables that one side knows and the other doesn't, or that move.
 
     The diff would show a change between `${NAME}` and a value, although the value may be the same.
     """

@@ -1,8 +1,8 @@
 """Find the files of the changed objects, where the walk hasn't asked kustomize for them.
 
 Tracking origins can make a build several times slower, so the walk does it only for the sources
-that read a change. But an object without a file of its own has that of its owner, which may be in
-any source.
+that read a change. But an object without a file of its own has that of its deployer, which may be
+in any source.
 """
 
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ async def add_origins(pairs: SourcePairs, context: RenderContext) -> SourcePairs
 class _OriginFinder:
     def __init__(self, pairs: SourcePairs, context: RenderContext) -> None:
         self._context = context
-        self._renders = {render.source.owners: render for render in pairs.proposed}
+        self._renders = {render.source.deployers: render for render in pairs.proposed}
         self._files: dict[ObjectSource, Mapping[tuple[str, ...], str]] = {}
 
     async def complete(self, pair: SourcePair) -> SourcePair:
@@ -49,7 +49,7 @@ class _OriginFinder:
                 self._files[source] = {other.key: other.file for other in tracked.objects}
             if file := self._files[source].get(item.key):
                 return file
-        owner = source.owner
-        if owner is None or owner.owners not in self._renders:
+        deployer = source.deployer
+        if deployer is None or deployer.deployers not in self._renders:
             return ""
-        return owner.file or await self._find_file(owner, self._renders[owner.owners])
+        return deployer.file or await self._find_file(deployer, self._renders[deployer.deployers])

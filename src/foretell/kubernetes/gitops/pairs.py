@@ -1,7 +1,7 @@
 """What the walk passes on: sources, their renders, and the pair of renders of each source.
 
-An object's *title* is `KIND/NAMESPACE/NAME`. Its *owner* is the Flux or Argo CD object, or the
-release of a helmfile, that deploys it. What the target's config names itself has no owner, and
+An object's *title* is `KIND/NAMESPACE/NAME`. Its *deployer* is the Flux or Argo CD object, or the
+release of a helmfile, that deploys it. What the target's config names itself has no deployer, and
 goes by the title "".
 """
 
@@ -18,8 +18,8 @@ from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import RemoteVersion
 
-OwnerKey = tuple[str, str]
-"""The cluster of an owner's objects, and the owner's title."""
+DeployerKey = tuple[str, str]
+"""The cluster of a deployer's objects, and the deployer's title."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -27,13 +27,13 @@ class ObjectSource:
     """What one deployer or the config deploys. `spec` is a render problem if that's unreadable.
 
     `rules` say how the objects are deployed. They're None for a step of a deployment that has no
-    objects, such as a helmfile's hook. `references` are as in `OwnerReading`.
+    objects, such as a helmfile's hook. `references` are as in `DeployerReading`.
 
     The last three fields are for a source that an agent has computed. `inputs` are what it has read
     for that, `notes` what it has to add, and `settings` are shown if the source can't be rendered.
     """
 
-    owner: RenderedObject | None
+    deployer: RenderedObject | None
     spec: DeploySpec | RenderProblem
     rules: ReleaseObjects | None
     references: Sequence[FluxReference] = ()
@@ -43,27 +43,27 @@ class ObjectSource:
 
     @property
     def title(self) -> str:
-        return self.owner.title if self.owner else ""
+        return self.deployer.title if self.deployer else ""
 
     @property
-    def owners(self) -> tuple[str, ...]:
-        """The chain of owners of its objects."""
-        return (*self.owner.owners, self.title) if self.owner else ("",)
+    def deployers(self) -> tuple[str, ...]:
+        """The chain of deployers of its objects."""
+        return (*self.deployer.deployers, self.title) if self.deployer else ("",)
 
     @property
     def cluster(self) -> str:
         """The cluster of its objects."""
         destination = self.spec.cluster if isinstance(self.spec, DeploySpec) else ""
-        return destination or (self.owner.cluster if self.owner else "")
+        return destination or (self.deployer.cluster if self.deployer else "")
 
     @property
-    def key(self) -> OwnerKey:
+    def key(self) -> DeployerKey:
         return self.cluster, self.title
 
     @property
     def has_manifest(self) -> bool:
-        """Whether its owner is an object. A release of a helmfile is none."""
-        return bool(self.owner and self.owner.text)
+        """Whether its deployer is an object. A release of a helmfile is none."""
+        return bool(self.deployer and self.deployer.text)
 
     @property
     def helm_release(self) -> Release | None:
@@ -207,8 +207,8 @@ class SourcePairs:
 
 
 def sort_renders(renders: Iterable[Render]) -> list[Render]:
-    """Sort by owner. The last definition of an object wins, so the walk's order must not count."""
-    return sorted(renders, key=lambda item: (len(item.source.owners), item.source.owners))
+    """Sort by deployer. The last definition of an object wins, so the walk's order can't count."""
+    return sorted(renders, key=lambda item: (len(item.source.deployers), item.source.deployers))
 
 
 def list_objects(

@@ -10,12 +10,12 @@ from foretell.errors import (
     NotRenderable,
     VersionNotFound,
 )
-from foretell.kubernetes.argocd import owner as argo_rules
+from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
-from foretell.kubernetes.flux import owner as flux_rules
+from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.flux.data import list_own_placeholders
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.releases import read_helm_release
@@ -34,7 +34,7 @@ from foretell.kubernetes.sources.specs import (
 from foretell.reasons import Reason
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
-"""Each owner gets its own copy of the variables and values that it refers to."""
+"""Each deployer gets its own copy of the variables and values that it refers to."""
 _OTHER_DEPLOYERS = {
     "addons.cluster.x-k8s.io": "ClusterResourceSet HelmChartProxy",
     "config.projectsveltos.io": "ClusterProfile Profile",
@@ -52,7 +52,9 @@ _OTHER_DEPLOYERS = {
 """The kinds whose controllers deploy charts or files in ways that Foretell doesn't follow."""
 
 
-def _reject_other_deployer(owner: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+def _reject_other_deployer(
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
+) -> DeploySpec:
     raise NotRenderable("Foretell can't see what it deploys")
 
 
@@ -80,21 +82,23 @@ _RULE_READERS = {
 
 
 @dataclass(frozen=True, slots=True)
-class OwnerReading:
-    """`references` are the objects that the owner names, if some of them couldn't be read."""
+class DeployerReading:
+    """`references` are the objects that the deployer names, if some of them couldn't be read."""
 
     spec: DeploySpec | RenderProblem
     release: ReleaseObjects
     references: Sequence[FluxReference] = ()
 
 
-def read_owners(
-    owners: Sequence[RenderedObject], objects: Sequence[RenderedObject]
-) -> list[OwnerReading]:
-    """Read each owner. Raises AgentRejected if their specs are too large together."""
+def read_deployers(
+    deployers: Sequence[RenderedObject], objects: Sequence[RenderedObject]
+) -> list[DeployerReading]:
+    """Read each deployer. Raises AgentRejected if their specs are too large together."""
     readings, size_bytes = [], 0
-    for owner in owners:
-        reading = _read_owner(owner, [item for item in objects if item.cluster == owner.cluster])
+    for deployer in deployers:
+        reading = _read_deployer(
+            deployer, [item for item in objects if item.cluster == deployer.cluster]
+        )
         readings.append(reading)
         size_bytes += len(encode(reading.spec))
         if size_bytes > _MAX_REFERENCED_BYTES:
@@ -105,37 +109,39 @@ def read_owners(
     return readings
 
 
-def _read_owner(owner: RenderedObject, objects: Sequence[RenderedObject]) -> OwnerReading:
-    release = ReleaseObjects(APPLY, owner=owner.title)
-    is_argo = owner.group == "argoproj.io"
-    own = owner.placeholders if is_argo else tuple(list_own_placeholders(owner))
+def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeployerReading:
+    release = ReleaseObjects(APPLY, deployer=deployer.title)
+    is_argo = deployer.group == "argoproj.io"
+    own = deployer.placeholders if is_argo else tuple(list_own_placeholders(deployer))
     try:
-        if owner.kind in _RULE_READERS:
-            release = _RULE_READERS[owner.kind](owner, objects)
-        spec = SPEC_READERS[owner.group, owner.kind](owner, objects)
+        if deployer.kind in _RULE_READERS:
+            release = _RULE_READERS[deployer.kind](deployer, objects)
+        spec = SPEC_READERS[deployer.group, deployer.kind](deployer, objects)
     except ForetellError as error:
-        problem = make_problem(owner, error, may_fail=bool(own))
-        return OwnerReading(problem, release, list_references(owner, objects))
+        problem = make_problem(deployer, error, may_fail=bool(own))
+        return DeployerReading(problem, release, list_references(deployer, objects))
     if own:
         used = find_placeholders(own, encode((spec.sources, spec.namespace, spec.metadata)))
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
     spec = replace(spec, may_fail=bool(spec.placeholders))
-    references = list_references(owner, objects) if spec.lacks_references else ()
-    return OwnerReading(spec, release, references)
+    references = list_references(deployer, objects) if spec.lacks_references else ()
+    return DeployerReading(spec, release, references)
 
 
 def make_problem(
-    owner: RenderedObject | None, error: ForetellError, *, may_fail: bool
+    deployer: RenderedObject | None, error: ForetellError, *, may_fail: bool
 ) -> RenderProblem:
-    """Record why the sources of an owner couldn't be rendered. `may_fail` is as in DeploySpec."""
+    """Record why the sources of a deployer couldn't be rendered. `may_fail` is as in DeploySpec."""
     if isinstance(error, NotRenderable):
         return RenderProblem.from_error(error)
     if isinstance(error, UndeclaredField):
         return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
-    may_have_variables = owner is not None and owner.owners == ("",) and "${" in owner.text
+    may_have_variables = (
+        deployer is not None and deployer.deployers == ("",) and "${" in deployer.text
+    )
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
-    may_be_generated = owner is None and isinstance(error, MissingPath) and error.is_ignored
+    may_be_generated = deployer is None and isinstance(error, MissingPath) and error.is_ignored
     may_succeed = may_fail or may_have_variables or may_be_generated
     lacks_apis = isinstance(error, ChartError) and error.lacks_apis
     return RenderProblem(

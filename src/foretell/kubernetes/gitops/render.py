@@ -59,11 +59,13 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
-        return Render(source, problems=(make_problem(source.owner, error, may_fail=spec.may_fail),))
+        return Render(
+            source, problems=(make_problem(source.deployer, error, may_fail=spec.may_fail),)
+        )
 
 
 async def _render_spec(context: RenderContext, source: ObjectSource, spec: DeploySpec) -> Render:
-    if len(source.owners) > _MAX_DEPTH:
+    if len(source.deployers) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
     render = Render(
         source,
@@ -97,11 +99,11 @@ async def add_output(
     """Return the render with what one of its folders or charts has produced."""
     source = render.source
     has_origins = context.tracks_origins or all(isinstance(x, Release) for x in spec.sources)
-    default_file = source.owner.file if source.owner and has_origins else ""
+    default_file = source.deployer.file if source.deployer and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
         result = await _read_objects(context.tools.isolation, documents, spec)
-        owned = [_add_owner(item, source, output, default_file) for item in result.objects]
+        owned = [_add_deployer(item, source, output, default_file) for item in result.objects]
         return replace(result, objects=owned)
 
     first = await read(output.documents)
@@ -159,13 +161,13 @@ async def _read_objects(
     return replace(result, objects=objects)
 
 
-def _add_owner(
+def _add_deployer(
     item: RenderedObject, source: ObjectSource, output: RenderResult, default_file: str
 ) -> RenderedObject:
     return replace(
         item,
-        owners=source.owners,
-        cluster=source.cluster if source.owner else item.cluster,
+        deployers=source.deployers,
+        cluster=source.cluster if source.deployer else item.cluster,
         file=item.file or default_file,
         name_affixes=output.name_affixes,
     )

@@ -17,7 +17,7 @@ from foretell.kubernetes.flux.references import (
 )
 from foretell.kubernetes.gitops.deploying_charts import RepositoryNames
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
-from foretell.kubernetes.gitops.readers import SPEC_READERS, OwnerReading, read_owners
+from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.remotes import (
@@ -32,16 +32,16 @@ from foretell.system.tree import join_without_links
 from foretell.text.nested import get_field
 
 COMPLETE, LACKS_REFERENCES, UNREADABLE = range(3)
-"""The ranks of an owner's spec. The walk visits the most complete specs first."""
+"""The ranks of a deployer's spec. The walk visits the most complete specs first."""
 _Key = tuple[str, str]
-"""The cluster and the text of an owner."""
+"""The cluster and the text of a deployer."""
 
 
 @dataclass(eq=False, slots=True)
 class Node:
     """A source during the walk. `render` is None until it's rendered.
 
-    A node is discarded if its owner, or one above it, has to be read again.
+    A node is discarded if its deployer, or one above it, has to be read again.
     """
 
     source: ObjectSource
@@ -65,10 +65,10 @@ class Node:
 class WalkedSide:
     """The sources of one side, as far as the walk has found them.
 
-    An owner may refer to a GitRepository or ConfigMap that another owner deploys. So it waits, and
-    its spec is read again, until no owner with a more complete spec is left. If the object appears
-    even later, the owner is visited again. `candidates` are the objects that it can refer to, and
-    `defined` has the references to them.
+    A deployer may refer to a GitRepository or ConfigMap that another deployer deploys. So it waits,
+    and its spec is read again, until no deployer with a more complete spec is left. If the object
+    appears even later, the deployer is visited again. `candidates` are the objects that it can
+    refer to, and `defined` has the references to them.
     """
 
     def __init__(self, context: RenderContext, sources: Sequence[ObjectSource]) -> None:
@@ -104,9 +104,9 @@ class WalkedSide:
                 self._unvisited[key], self._parents[key] = item, node
                 self._waiting = None
         for other in outdated:
-            if other.source.owner and not other.is_discarded:
+            if other.source.deployer and not other.is_discarded:
                 self._discard(other)
-                self._unvisited[_get_key(other)] = other.source.owner
+                self._unvisited[_get_key(other)] = other.source.deployer
 
     def _discard(self, node: Node) -> None:
         node.is_discarded = True
@@ -115,7 +115,7 @@ class WalkedSide:
         self._forget_objects(node)
 
     def _forget_objects(self, node: Node, kept: _Key | None = None) -> None:
-        """Undo `add_render`, except for the candidates and the owner `kept`."""
+        """Undo `add_render`, except for the candidates and the deployer `kept`."""
         if node.render and not node.replaced_by:
             self._size_bytes -= node.render.measure_bytes()
         children = [key for key, parent in self._parents.items() if parent is node and key != kept]
@@ -126,14 +126,16 @@ class WalkedSide:
                 self._discard(self._visited[key])
 
     async def list_waiting(self) -> list[Node]:
-        """Return a node for each owner that hasn't been visited, with its spec as of now."""
+        """Return a node for each deployer that hasn't been visited, with its spec as of now."""
         if self._waiting is None and self._unvisited:
-            owners, tools = list(self._unvisited.values()), self.context.tools
+            deployers, tools = list(self._unvisited.values()), self.context.tools
             readings = await tools.cache.get_or_create(
-                digest("specs", _describe_for_cache(owners), _describe_for_cache(self.candidates)),
-                lambda: tools.isolation.run(read_owners, owners, self.candidates),
+                digest(
+                    "specs", _describe_for_cache(deployers), _describe_for_cache(self.candidates)
+                ),
+                lambda: tools.isolation.run(read_deployers, deployers, self.candidates),
             )
-            nodes = list(map(self._make_node, owners, readings))
+            nodes = list(map(self._make_node, deployers, readings))
             for node in nodes:
                 parent = self._parents.get(_get_key(node))
                 if parent and not parent.replaced_by and self._replaces(node.source, parent.source):
@@ -142,13 +144,13 @@ class WalkedSide:
             self._waiting = [node for node in nodes if _get_key(node) in self._unvisited]
         return self._waiting or []
 
-    def _make_node(self, owner: RenderedObject, reading: OwnerReading) -> Node:
-        spec, hidden = reading.spec, self.context.unresolved_variables.get(owner.title)
+    def _make_node(self, deployer: RenderedObject, reading: DeployerReading) -> Node:
+        spec, hidden = reading.spec, self.context.unresolved_variables.get(deployer.title)
         if isinstance(spec, DeploySpec) and spec.variables and hidden:
             spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
         if isinstance(spec, DeploySpec) and self.context.clusters is not None:
-            spec = add_clusters(spec, self.context.clusters, owner)
-        return Node(ObjectSource(owner, spec, reading.release, reading.references))
+            spec = add_clusters(spec, self.context.clusters, deployer)
+        return Node(ObjectSource(deployer, spec, reading.release, reading.references))
 
     def _replaces(self, source: ObjectSource, parent: ObjectSource) -> bool:
         """Return whether a Flux Kustomization deploys the very folder that it was found in.
@@ -160,7 +162,7 @@ class WalkedSide:
                 has_options = folder.overrides or folder.exclude or spec.variables
             case _:
                 return False
-        is_same = parent.title == source.title if parent.owner else not has_options
+        is_same = parent.title == source.title if parent.deployer else not has_options
         if not is_same or location.path != posixpath.normpath(folder.location.path):
             return False
         with suppress(NotRenderable):
@@ -182,13 +184,13 @@ class WalkedSide:
         return ready
 
     async def list_missing_repositories(self) -> list[tuple[FluxReference, RenderedObject]]:
-        """Return each GitRepository that no object defines, with an owner that waits for it."""
+        """Return each GitRepository that no object defines, with a deployer that waits for it."""
         missing = []
         for node in await self.list_waiting():
-            owner = node.source.owner
+            deployer = node.source.deployer
             for reference in node.source.references:
-                if owner and reference.kind == "GitRepository" and reference not in self.defined:
-                    missing.append((reference, owner))
+                if deployer and reference.kind == "GitRepository" and reference not in self.defined:
+                    missing.append((reference, deployer))
         return missing
 
     def list_repository_names(self) -> RepositoryNames:
@@ -204,24 +206,24 @@ class WalkedSide:
                 names.add(item.name)
         return RepositoryNames(urls, names)
 
-    def has_paths_of(self, owners: Sequence[RenderedObject]) -> bool:
-        """Return whether most of these owners name a path that holds manifests in this checkout.
+    def has_paths_of(self, deployers: Sequence[RenderedObject]) -> bool:
+        """Return whether most of these deployers name a path that holds manifests in this checkout.
 
         The top folder doesn't count, because every repository has one.
         """
         count = 0
-        for owner in owners:
-            paths = (item.path for item in list_paths(owner, ()) if item.path != ".")
+        for deployer in deployers:
+            paths = (item.path for item in list_paths(deployer, ()) if item.path != ".")
             folders = (join_without_links(self.context.root, path) for path in paths)
             count += any(folder and any(folder.glob("**/*.y*ml")) for folder in folders)
-        return 2 * count >= len(owners)
+        return 2 * count >= len(deployers)
 
-    def deploys_path_of(self, owners: Sequence[RenderedObject]) -> bool:
+    def deploys_path_of(self, deployers: Sequence[RenderedObject]) -> bool:
         """Return whether a known source already deploys one of their paths from this revision."""
-        paths = {item.path for owner in owners for item in list_paths(owner, ())} - {"."}
+        paths = {item.path for deployer in deployers for item in list_paths(deployer, ())} - {"."}
         for node in self.nodes:
             spec = node.source.spec
-            if not (node.source.owner and isinstance(spec, DeploySpec)):
+            if not (node.source.deployer and isinstance(spec, DeploySpec)):
                 continue
             for location in (part.location for part in spec.sources):
                 is_named = isinstance(location, GitPath) and location.path in paths
@@ -238,12 +240,12 @@ class WalkedSide:
 
 
 def _get_key(node: Node) -> _Key:
-    assert node.source.owner
-    return node.source.owner.cluster, node.source.owner.text
+    assert node.source.deployer
+    return node.source.deployer.cluster, node.source.deployer.text
 
 
 def _describe_for_cache(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:
-    """An owner's spec depends also on each object's placeholders, and on who applies it."""
+    """A deployer's spec depends also on each object's placeholders, and on who applies it."""
     return [
-        (item.cluster, item.text, item.owners[-1], encode(item.placeholders)) for item in objects
+        (item.cluster, item.text, item.deployers[-1], encode(item.placeholders)) for item in objects
     ]

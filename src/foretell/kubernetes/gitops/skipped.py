@@ -140,8 +140,8 @@ def may_refer_to_any(references: Iterable[FluxReference], source: Vocabulary) ->
     """Return whether the source may have a Flux object that refers to one of these objects."""
     inputs = source.inputs
     # A remote base can have any object. A remote chart takes such fields from its values.
-    may_have_owners = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
-    if not may_have_owners:
+    may_have_deployers = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
+    if not may_have_deployers:
         return False
     for reference in references:
         if source.mentions(reference.namespace, KUSTOMIZE_HASH.sub("", reference.name)):

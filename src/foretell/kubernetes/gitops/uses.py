@@ -1,4 +1,4 @@
-"""Say what the sources of a row do with the changed files, and which owners can't be followed.
+"""Say what the sources of a row do with the changed files, and which deployers can't be followed.
 
 `planning/assumptions.py` uses that to render those files by other means.
 """
@@ -53,21 +53,21 @@ def list_uses(
     for pair in row.pairs:
         if not pair.is_affected:
             continue
-        owner = mask(pair.source.title)
+        deployer = mask(pair.source.title)
         diagnostic = None
         if problem := _find_blocking_problem(pair):
             diagnostic = Diagnostic(
-                problem.reason, mask(problem.message), owner, answer=mask(problem.answer)
+                problem.reason, mask(problem.message), deployer, answer=mask(problem.answer)
             )
 
         locations, namespace = _locate(pair.source)
         missing_source = _find_missing_source(pairs, pair.source)
-        if missing_source and pair.source.owner and not locations:
-            locations = list_flux_paths(pair.source.owner, ())
+        if missing_source and pair.source.deployer and not locations:
+            locations = list_flux_paths(pair.source.deployer, ())
 
         yield SourceUse(
             files=tuple(sorted(pair.changed_files)),
-            owner=owner,
+            deployer=deployer,
             paths=tuple(mask_path(item.path) for item in locations),
             revision=mask(_find_other_revision(locations, config)),
             namespace=mask(namespace),
@@ -79,7 +79,7 @@ def list_uses(
 
 
 def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iterator[SourceUse]:
-    """Yield each other branch or tag that an owner tracks, and the files that owners exclude."""
+    """Yield each other branch or tag that a deployer tracks, and the files that it excludes."""
     revisions = set()
     for render in pairs.sides[-1]:
         locations, _ = _locate(render.source)
@@ -92,8 +92,8 @@ def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iter
             yield SourceUse((), mask(pair.source.title), excluded_files=excluded)
 
 
-def lacks_only_owners(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
-    """Return whether a row is unknown only because owners can't be followed, on either side."""
+def lacks_only_deployers(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
+    """Return whether a row is unknown only because deployers can't be followed, on either side."""
     blocked = set()
     for pair in row.pairs:
         differs = list_own_problems(pair.before, pair.after) or list_own_problems(
@@ -107,19 +107,19 @@ def lacks_only_owners(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
 
 def _passes_values(source: ObjectSource) -> bool:
     """Return whether a deployer's manifest has values, or refers to objects that have some."""
-    if source.owner is None:
+    if source.deployer is None:
         return False
-    fields = find_maps(source.owner.value.get("spec"), skipped_keys=("generators",))
+    fields = find_maps(source.deployer.value.get("spec"), skipped_keys=("generators",))
     return any(field.get(key) for field in fields for key in _VALUE_KEYS)
 
 
 def _find_blocking_problem(pair: SourcePair) -> RenderProblem | None:
-    """Return why an owner can't be followed. One whose source is invalid has been followed."""
-    owner = pair.source.owner
+    """Return why a deployer can't be followed. One whose source is invalid has been followed."""
+    deployer = pair.source.deployer
     problems = [problem for problem in pair.problems if problem.lacks_objects]
-    if owner is None or not problems or pair.source.rules is None:
+    if deployer is None or not problems or pair.source.rules is None:
         return None
-    is_generator = owner.kind.endswith("Set")
+    is_generator = deployer.kind.endswith("Set")
     if list_objects(pair.renders) and not is_generator:
         return None
     own_problems = (
@@ -130,13 +130,13 @@ def _find_blocking_problem(pair: SourcePair) -> RenderProblem | None:
 
 
 def list_git_sources(source: ObjectSource) -> set[tuple[str, str]]:
-    """Return the URL and the revision of each repository that an owner names.
+    """Return the URL and the revision of each repository that a deployer names.
 
     Its GitRepository is among them as `GitRepository/NAME`.
     """
     locations, _ = _locate(source)
     sources = {(location.url, location.revision) for location in locations}
-    references = list_references(source.owner, ()) if source.owner else ()
+    references = list_references(source.deployer, ()) if source.deployer else ()
     return sources | {(item.alias, "") for item in references if item.kind == "GitRepository"}
 
 
@@ -147,8 +147,8 @@ def list_source_paths(source: ObjectSource) -> list[str]:
 
 
 def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:
-    """Return the name of an owner's GitRepository, if no object defines it."""
-    references = list_references(source.owner, ()) if source.owner else ()
+    """Return the name of a deployer's GitRepository, if no object defines it."""
+    references = list_references(source.deployer, ()) if source.deployer else ()
     missing = {item for item in references if item.kind == "GitRepository"}
     if missing:
         missing -= set(map(FluxReference.to, list_objects(pairs.sides[-1])))
@@ -157,10 +157,12 @@ def _find_missing_source(pairs: SourcePairs, source: ObjectSource) -> str:
 
 def _locate(source: ObjectSource) -> tuple[Sequence[GitPath], str]:
     """Return the paths that a source names, and the namespace that it deploys them to."""
-    owner = source.owner
-    if owner and owner.kind == "ApplicationSet":
-        namespace = get_field(owner.value, "spec", "template", "spec", "destination", "namespace")
-        return list_paths(owner), str(namespace or "")
+    deployer = source.deployer
+    if deployer and deployer.kind == "ApplicationSet":
+        namespace = get_field(
+            deployer.value, "spec", "template", "spec", "destination", "namespace"
+        )
+        return list_paths(deployer), str(namespace or "")
     if isinstance(source.spec, DeploySpec):
         return list(_list_locations(source.spec)), source.spec.namespace or ""
     return [], ""

@@ -28,13 +28,13 @@ from foretell.kubernetes.gitops.deploying_charts import (
 )
 from foretell.kubernetes.gitops.inputs import (
     find_deployed_inputs,
-    find_owner_inputs,
+    find_deployer_inputs,
     find_source_inputs,
 )
 from foretell.kubernetes.gitops.knowledge import Knowledge, asks_for_apis
 from foretell.kubernetes.gitops.pairs import (
+    DeployerKey,
     ObjectSource,
-    OwnerKey,
     Render,
     SourcePair,
     SourcePairs,
@@ -150,7 +150,7 @@ class _Need(StrEnum):
     AFFECTED = "the change affects it"
     ALL = "this plan renders all sources"
     DEPLOYS_FILES = "it may deploy other files of this repository"
-    UNPAIRED = "the change adds, edits or removes its owner"
+    UNPAIRED = "the change adds, edits or removes its deployer"
     REFERENCED = "it may define an object that a Flux object refers to"
     REFERS = "it may have a Flux object that refers to a changed object"
     CLUSTERS = "it may define a cluster of Argo CD"
@@ -194,14 +194,18 @@ class _Entry:
 
     def describe(self, parent: Inputs) -> str:
         """Name the source for the log. A name may be a secret, unless a path has it too."""
-        owner = self.source.owner
-        if owner is None:
+        deployer = self.source.deployer
+        if deployer is None:
             return "the target's own source"
         is_public = any(
-            owner.name in path for path in (owner.file, *self.inputs.paths, *parent.paths)
+            deployer.name in path for path in (deployer.file, *self.inputs.paths, *parent.paths)
         )
-        name = f"{owner.kind}/{owner.name}" if is_public else f"an owner of kind {owner.kind}"
-        return f"{name} in {owner.file}" if owner.file else name
+        name = (
+            f"{deployer.kind}/{deployer.name}"
+            if is_public
+            else f"a deployer of kind {deployer.kind}"
+        )
+        return f"{name} in {deployer.file}" if deployer.file else name
 
 
 class _Walk:
@@ -231,49 +235,49 @@ class _Walk:
         self._skipped_neighbors = defaultdict[str, set[str]](set)
         self._shared_renders: dict[tuple[str, tuple[str, ...], str], Render] = {}
         self._rendered_inputs: dict[tuple[str, ...], Inputs] = {}
-        self._origin_choices: dict[OwnerKey, bool] = {}
+        self._origin_choices: dict[DeployerKey, bool] = {}
         self._own_repositories: set[FluxReference] = set()
 
     async def run(self) -> SourcePairs:
         """Return the pairs of all sources."""
         for side in self._sides:
             await self._add_and_mark_affected(side, side.nodes)
-        await self._follow_owners()
+        await self._follow_deployers()
         while await self._find_consequences():
-            await self._follow_owners()
+            await self._follow_deployers()
         return await self._finish()
 
     # Down from the root: which sources exist, and which of them read a change?
 
-    async def _follow_owners(self) -> None:
-        """Render the needed sources, and add the sources of the owners in them, until none is left.
+    async def _follow_deployers(self) -> None:
+        """Render the needed sources, and add those of the deployers in them, until none is left.
 
-        An owner waits for the objects that it refers to, as long as another source may have them.
+        A deployer waits for the objects that it refers to, as long as another source may have them.
         """
         # Each step runs only if all steps before it have found nothing new.
         while True:
-            # Render what is needed, and add the owners in it whose references are all known.
+            # Render what is needed, and add the deployers in it whose references are all known.
             if await self._render_needed():
                 continue
             if await self._visit(COMPLETE):
                 continue
-            # Select more sources: those that may define what an owner lacks, and those of the
-            # owners that the change adds, edits or removes.
+            # Select more sources: those that may define what a deployer lacks, and those of the
+            # deployers that the change adds, edits or removes.
             if await self._find_missing_objects():
                 continue
             if self._mark_needed(self._find_unpaired_keys(), _Need.UNPAIRED):
                 continue
-            # No source has what is missing. Go on with the owners that can do without it.
+            # No source has what is missing. Go on with the deployers that can do without it.
             if await self._visit(LACKS_REFERENCES):
                 continue
             if await self._define_own_repositories():
                 continue
-            # The last owners can't be read, and become render problems.
+            # The last deployers can't be read, and become render problems.
             if not await self._visit(UNREADABLE):
                 return
 
     async def _visit(self, max_rank: int) -> bool:
-        """Add the sources of the waiting owners up to this rank. Return whether there are any."""
+        """Add the sources of waiting deployers up to this rank. Return whether there are any."""
         count = len(self._all_entries)
         for side in self._sides:
             await self._add_and_mark_affected(side, await side.visit(max_rank))
@@ -289,11 +293,13 @@ class _Walk:
             missing = await side.list_missing_repositories()
             references = set()
             for reference in {reference for reference, _ in missing}:
-                owners = [owner for other, owner in missing if other == reference]
+                deployers = [deployer for other, deployer in missing if other == reference]
                 is_confirmed = reference.alias in side.context.config.repo_aliases
                 # Another repository with the same layout names paths that this one deploys itself.
-                is_foreign = not is_confirmed and side.deploys_path_of(owners)
-                seems_own = not is_foreign and side is self._sides[0] and side.has_paths_of(owners)
+                is_foreign = not is_confirmed and side.deploys_path_of(deployers)
+                seems_own = (
+                    not is_foreign and side is self._sides[0] and side.has_paths_of(deployers)
+                )
                 if is_confirmed or seems_own:
                     self._own_repositories.add(reference)
 
@@ -361,13 +367,13 @@ class _Walk:
         return bool(entries)
 
     async def _add_hidden_inputs(self, entry: _Entry, render: Render) -> None:
-        """Add the files that the owners which are missing from a render would read."""
+        """Add the files that the deployers which are missing from a render would read."""
         if self._finder is None:
             return
         inspector = SourceInspector(self._finder, entry.side.context)
         hidden = Inputs()
-        for owner in _list_hidden_owners(render):
-            hidden |= await find_owner_inputs(inspector, owner, entry.side.candidates)
+        for deployer in _list_hidden_deployers(render):
+            hidden |= await find_deployer_inputs(inspector, deployer, entry.side.candidates)
         if render.lacks_objects and entry.deployed_directories is not None:
             hidden |= await find_deployed_inputs(inspector, entry.deployed_directories)
 
@@ -376,9 +382,9 @@ class _Walk:
             self._mark_affected([entry.key])
 
     async def _render(self, entry: _Entry) -> Render:
-        owners = entry.source.owners
-        self._rendered_inputs[owners] = entry.inputs
-        name = entry.describe(self._rendered_inputs.get(owners[:-1], Inputs()))
+        deployers = entry.source.deployers
+        self._rendered_inputs[deployers] = entry.inputs
+        name = entry.describe(self._rendered_inputs.get(deployers[:-1], Inputs()))
         with explain_programs(f"{name}: {self._needed[entry.key]}"), report_activity(name):
             return await self._render_once(entry)
 
@@ -387,7 +393,7 @@ class _Walk:
         source = entry.source
         if self._renders_all or entry.key in self._affected:
             return await render_source(context, source)
-        key = entry.key, source.owners, source.owner.file if source.owner else ""
+        key = entry.key, source.deployers, source.deployer.file if source.deployer else ""
         if key not in self._shared_renders:
             if self._needed[entry.key] in _FOR_CHECKS and not self._context.has_mandatory_rules:
                 context = replace(context, finds_random_values=False)
@@ -404,7 +410,7 @@ class _Walk:
         return self._origin_choices.setdefault(entry.source.key, is_likely)
 
     async def _find_missing_objects(self) -> bool:
-        """Select the sources that may define what an owner refers to, or a cluster of Argo CD.
+        """Select the sources that may define what a deployer refers to, or a cluster of Argo CD.
 
         A Secret is only worth the search if its user is rendered.
         """
@@ -421,7 +427,7 @@ class _Walk:
         if await self._search_clusters(may_provide_any, missing, _Need.REFERENCED):
             return True
         for entry in self._entries:
-            if entry.source.owner and may_use_clusters(entry.source.owner):
+            if entry.source.deployer and may_use_clusters(entry.source.deployer):
                 return await self._search(may_define_clusters, self._entries, _Need.CLUSTERS)
         return False
 
@@ -437,13 +443,13 @@ class _Walk:
         before, after = list_objects(pairs.current), list_objects(pairs.proposed)
         changed = _find_changed_objects(before, after)
 
-        # Other objects can change too: those of an owner that is deleted or resumed, of one that
+        # Other objects can change too: those of a deployer that is deleted or resumed, of one that
         # refers to a changed object, and those in a deleted Namespace.
         cascade = await follow_cascade(pairs, self._isolation)
         for entry in self._entries:
             if entry.source.key in cascade.disturbed:
                 self._mark_affected([entry.key])
-        await self._find_referring_owners(changed)
+        await self._find_referring_deployers(changed)
         deleted_scopes = {}
         for cluster, scopes in cascade.deleted_scopes.items():
             deleted_scopes[cluster] = [Topic(scope.kind or (scope.namespace,)) for scope in scopes]
@@ -469,7 +475,7 @@ class _Walk:
         # Remote charts are slow, so they are searched for a missing CRD last.
         return await self._find_crds(before, after, changed)
 
-    async def _find_referring_owners(self, changed: Sequence[RenderedObject]) -> None:
+    async def _find_referring_deployers(self, changed: Sequence[RenderedObject]) -> None:
         """Select the Flux objects that name a changed object, and the sources that may have one."""
         # An object that can't be read can change without a change in the specs that name it.
         references = {reference for item in changed for reference in list_references_to(item)}
@@ -611,23 +617,23 @@ class _Walk:
     # The result
 
     def _make_pairs(self) -> SourcePairs:
-        """Pair the sources of both sides by their owner, and then in order."""
-        entries_by_owner = defaultdict[tuple[object, ...], dict[WalkedSide, _Entry]](dict)
+        """Pair the sources of both sides by their deployer, and then in order."""
+        entries_by_deployer = defaultdict[tuple[object, ...], dict[WalkedSide, _Entry]](dict)
         counts = Counter[tuple[object, ...]]()
         for entry in sorted(self._entries, key=lambda entry: entry.key in self._affected):
-            owner = entry.source.key, entry.source.rules is None
-            counts[entry.side, owner] += 1
-            entries_by_owner[owner, counts[entry.side, owner]][entry.side] = entry
+            deployer = entry.source.key, entry.source.rules is None
+            counts[entry.side, deployer] += 1
+            entries_by_deployer[deployer, counts[entry.side, deployer]][entry.side] = entry
         changes = self._finder.changes if self._finder else None
         pairs = []
-        for entries in entries_by_owner.values():
+        for entries in entries_by_deployer.values():
             before = entries[self._current].finish() if self._current in entries else None
             after = entries[self._proposed].finish() if self._proposed in entries else None
             is_affected = any(entry.key in self._affected for entry in entries.values())
             pair = _require_same_omissions(SourcePair(before, after, is_affected))
             inputs = [entry.inputs for entry in entries.values()]
             pairs.append(_add_files(pair, inputs, changes) if changes else pair)
-        pairs.sort(key=lambda pair: (len(pair.source.owners), pair.source.owners))
+        pairs.sort(key=lambda pair: (len(pair.source.deployers), pair.source.deployers))
         own = frozenset(reference.alias for reference in self._own_repositories)
         assumed = own.difference(self._sides[0].context.config.repo_aliases)
         return SourcePairs(
@@ -677,7 +683,7 @@ class _Walk:
         return sources
 
     def _add_problems_of_old_specs(self, changes: Changes) -> None:
-        """Add a problem for each new or edited file that only an owner's old spec would read.
+        """Add a problem for each new or edited file that only a deployer's old spec would read.
 
         The cluster may keep that spec, for a while or for good, and then deploys the file. That
         matters if a mandatory rule has to judge the file.
@@ -687,7 +693,7 @@ class _Walk:
         unpaired = self._find_unpaired_keys()
         old_specs = []
         for entry in self._entries:
-            if entry.side is self._current and entry.key in unpaired and entry.source.owner:
+            if entry.side is self._current and entry.key in unpaired and entry.source.deployer:
                 old_specs.append(entry)
         if not old_specs:
             return
@@ -741,13 +747,13 @@ def _require_same_omissions(pair: SourcePair) -> SourcePair:
     return replace(pair, before=discard(pair.before), after=discard(pair.after))
 
 
-def _list_hidden_owners(render: Render) -> Iterator[RenderedObject]:
-    """Yield the owners that can't be read, and a generator that has failed to generate its own."""
-    owner = render.source.owner
-    if owner and owner.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
-        yield owner
+def _list_hidden_deployers(render: Render) -> Iterator[RenderedObject]:
+    """Yield the deployers that can't be read, and a generator that failed to generate its own."""
+    deployer = render.source.deployer
+    if deployer and deployer.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
+        yield deployer
     for problem in render.problems:
-        for value in problem.hidden_owners:
+        for value in problem.hidden_deployers:
             group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
             namespace = str(get_field(value, "metadata", "namespace") or "")
             hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")
@@ -761,8 +767,8 @@ def _has_source(chart: RenderedObject, references: Collection[FluxReference]) ->
 
 
 def _make_key(source: ObjectSource, settings: str) -> str:
-    spec, owner = source.spec, source.owner
-    identity = spec if isinstance(spec, DeploySpec) else (spec.identity, owner and owner.text)
+    spec, deployer = source.spec, source.deployer
+    identity = spec if isinstance(spec, DeploySpec) else (spec.identity, deployer and deployer.text)
     return digest("node", settings, *source.key, encode(identity), source.inputs.settings)
 
 
@@ -806,7 +812,7 @@ def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[Render
     """Return whether an Application changes or gets a new object, in any cluster."""
     known = {item.key for item in before}
     for item in changed:
-        title = item.title if item.key in known else item.owners[-1]
+        title = item.title if item.key in known else item.deployers[-1]
         if title.startswith("Application/"):
             return True
     return False
@@ -815,7 +821,7 @@ def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[Render
 def _find_row(entry: _Entry) -> str:
     """Return the title of the application whose row has the entry's objects, or ""."""
     if entry.side.context.config.application_rows:
-        for title in reversed(entry.source.owners):
+        for title in reversed(entry.source.deployers):
             if is_application_title(title):
                 return title
     return ""

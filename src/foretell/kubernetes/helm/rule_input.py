@@ -10,7 +10,7 @@ _GITOPS_TYPE = re.compile(
 )
 
 
-def changes_an_owner(result: KindResult) -> bool:
+def changes_a_deployer(result: KindResult) -> bool:
     """Return whether a Flux or Argo CD object changes."""
     variants = result.unmasked.variants if result.unmasked else ()
     return any(

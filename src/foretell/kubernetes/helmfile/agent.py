@@ -175,7 +175,9 @@ def _mark_abandoned(
     """Mark the releases that helmfile no longer manages, and return a note about them."""
     managed = {release.key for release in proposed.releases}
     releases = [item if item.key in managed else item.abandon() for item in current.releases]
-    names = {item.owner.name for item in current.releases if item.key not in managed and item.spec}
+    names = {
+        item.deployer.name for item in current.releases if item.key not in managed and item.spec
+    }
     detail = (
         f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
         "uninstall a release, keep it and set `installed: false`"
@@ -198,7 +200,7 @@ class _SourceMaker:
         sources += [await self._make_part(None, part) for part in self.releases.unknown_parts]
         for release in self.releases.releases:
             sources += [await self._make_release(release)] if release.spec else []
-            sources += [await self._make_part(release.owner, x) for x in release.unknown_parts]
+            sources += [await self._make_part(release.deployer, x) for x in release.unknown_parts]
         return sources
 
     async def _make_root(self) -> ObjectSource:
@@ -215,20 +217,20 @@ class _SourceMaker:
     async def _make_release(self, release: HelmfileRelease) -> ObjectSource:
         spec = release.spec
         if isinstance(spec, UnknownPart):
-            source = await self._make_part(release.owner, spec)
+            source = await self._make_part(release.deployer, spec)
             return replace(source, rules=release.rules, settings=release.inputs)
         assert spec
         spec = replace(spec, cluster=release.context) if self.has_clusters else spec
         notes = self._list_notes()
         return ObjectSource(
-            release.owner, spec, release.rules, notes=notes, settings=release.inputs
+            release.deployer, spec, release.rules, notes=notes, settings=release.inputs
         )
 
-    async def _make_part(self, owner: RenderedObject | None, part: UnknownPart) -> ObjectSource:
+    async def _make_part(self, deployer: RenderedObject | None, part: UnknownPart) -> ObjectSource:
         inputs = Inputs()
         if self.finder:
             inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
-        return ObjectSource(owner, part.problem, rules=None, inputs=inputs)
+        return ObjectSource(deployer, part.problem, rules=None, inputs=inputs)
 
     def _list_notes(self) -> tuple[Diagnostic, ...]:
         needs = join_names(sorted(self.releases.needs), limit=6)

@@ -104,12 +104,12 @@ class UnknownPart:
 
 @dataclass(frozen=True, slots=True)
 class HelmfileRelease:
-    """A release that helmfile installs or uninstalls. `owner` stands for it among the objects.
+    """A release that helmfile installs or uninstalls. `deployer` stands for it among the objects.
 
     `spec` is None if it's uninstalled. `inputs` are its settings and values.
     """
 
-    owner: RenderedObject
+    deployer: RenderedObject
     context: str
     deployer_rules: DeployerRules
     spec: DeploySpec | UnknownPart | None = None
@@ -119,13 +119,13 @@ class HelmfileRelease:
     @property
     def key(self) -> tuple[str, str]:
         """What identifies the release on both sides."""
-        return self.context, self.owner.title
+        return self.context, self.deployer.title
 
     @property
     def rules(self) -> ReleaseObjects:
         """How its objects are deployed."""
-        name = f"{self.owner.namespace}/{self.owner.name}"
-        return ReleaseObjects(self.deployer_rules, name=name, owner=self.owner.title)
+        name = f"{self.deployer.namespace}/{self.deployer.name}"
+        return ReleaseObjects(self.deployer_rules, name=name, deployer=self.deployer.title)
 
     def abandon(self) -> Self:
         """Return the release as one that helmfile leaves in the cluster."""
@@ -267,12 +267,12 @@ class _Translator:
         state = self.state.fields
         fields = Fields({**state.get_map("helmDefaults").value, **own_fields.value})
         namespace = state.get_str("namespace") or fields.get_str("namespace") or self.namespace
-        owner = RenderedObject(
+        deployer = RenderedObject(
             "helmfile", "Release", namespace, fields.get_str("name"), "", {}, self.state.file
         )
         context = state.get_str("kubeContext") or fields.get_str("kubeContext")
         release = HelmfileRelease(
-            replace(owner, owners=("",)), context, _read_deployer_rules(fields)
+            replace(deployer, deployers=("",)), context, _read_deployer_rules(fields)
         )
         if fields.value.get("installed") is False:
             return release

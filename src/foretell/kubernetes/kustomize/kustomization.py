@@ -17,9 +17,9 @@ from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
+from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches, find_deployer_patches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
-from foretell.kubernetes.kustomize.owner_patches import OwnerPatches, find_owner_patches
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES, RepositoryReader, is_chart
@@ -87,7 +87,7 @@ class KustomizeBuild:
     """Whether it may copy a field from one object to another, as `replacements` do."""
     file_names: dict[str, str] = field(default_factory=dict)
     """The path in its repository of each copy that is named `file-…` or `remote-…`."""
-    owner_patches: OwnerPatches | None = None
+    deployer_patches: DeployerPatches | None = None
 
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
@@ -148,7 +148,7 @@ def prepare_folder(
         capabilities = {**release.capabilities, **folder.capabilities}
         build.charts[file] = replace(release, capabilities=capabilities)
     if not (reads or build.copies_fields or build.annotations):
-        build.owner_patches = find_owner_patches(folder, build.files[ROOT_FILE])
+        build.deployer_patches = find_deployer_patches(folder, build.files[ROOT_FILE])
     return build
 
 

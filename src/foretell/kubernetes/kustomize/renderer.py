@@ -8,8 +8,8 @@ from foretell.engine.agent.errors import RendererError
 from foretell.errors import ForetellError, NotRenderable
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
+from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_folder
-from foretell.kubernetes.kustomize.owner_patches import without_inline_patches
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
 from foretell.kubernetes.sources.rendering import (
@@ -194,7 +194,7 @@ def _find_unpatched_output(
     cache: MemoryCache, build: KustomizeBuild, files: Mapping[str, bytes]
 ) -> RenderResult | None:
     """Return the output of an earlier build that lacks only patches which select nothing."""
-    if not (patches := build.owner_patches):
+    if not (patches := build.deployer_patches):
         return None
     output: RenderResult | None = cache.find(
         _make_key(build, {**files, ROOT_FILE: patches.unpatched})

@@ -13,7 +13,7 @@ from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.odd_documents import add_hidden_owners
+from foretell.kubernetes.sources.odd_documents import add_hidden_deployers
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -232,7 +232,7 @@ class RepositoryReader:
         """Record an unreadable file. If it `is_alone`, no other file affects it."""
         scope = ProblemScope.FILE if is_alone and not path.is_symlink() else ProblemScope.SOURCE
         problem = replace(problem, file=self.relative_path(path), scope=scope)
-        self.problems.append(add_hidden_owners(problem, content.decode(errors="replace")))
+        self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
         self.record_possible_inputs(path)
 
     def _is_applied_by_flux(self, path: Path) -> bool:

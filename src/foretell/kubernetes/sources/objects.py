@@ -62,7 +62,7 @@ class RenderResult:
 class RenderedObject:
     """A Kubernetes object.
 
-    `owners` is the chain of Flux and Argo CD objects that deploy it, such as
+    `deployers` is the chain of Flux and Argo CD objects that deploy it, such as
     `("", "Kustomization/flux-system/apps", "HelmRelease/shop/web")`. The first entry, "", stands
     for the path in the agent's config.
     """
@@ -78,7 +78,7 @@ class RenderedObject:
     is_hook: bool = False
     is_in_crds: bool = False
     cluster: str = ""
-    owners: tuple[str, ...] = ()
+    deployers: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     """The prefixes and suffixes that kustomize may have added to the name."""
     placeholders: tuple[Placeholder, ...] = ()

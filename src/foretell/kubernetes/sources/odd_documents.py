@@ -13,7 +13,7 @@ from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.yaml import load_documents
 
-_OWNER_API = re.compile(r"argoproj\.io/|fluxcd\.")
+_DEPLOYER_API = re.compile(r"argoproj\.io/|fluxcd\.")
 _DOCUMENT_START = re.compile(r"(?m)^(?=---[ \t]*+$)")
 _MAX_ODD_DOCUMENTS = 20
 
@@ -58,26 +58,26 @@ def split_off_odd_documents(text: str, source: str, options: Sequence[object] = 
                 scope=ProblemScope.FINGERPRINT,
                 fingerprint=digest("document", document, options),
             )
-            problems.append(add_hidden_owners(problem, document))
+            problems.append(add_hidden_deployers(problem, document))
             parts.append("\n" * document.count("\n"))
         line_count += document.count("\n")
     return SplitStream("".join(parts), tuple(problems), tuple(values))
 
 
-def add_hidden_owners(problem: RenderProblem, text: str) -> RenderProblem:
+def add_hidden_deployers(problem: RenderProblem, text: str) -> RenderProblem:
     """Return the problem with the Flux and Argo CD objects that a malformed text seems to have.
 
     What these deploy can change although the text doesn't.
     """
-    owners = []
+    deployers = []
     with suppress(InvalidRequest):
         for document in load_documents(text, source=problem.file):
             value = document.value
-            if isinstance(value, dict) and _OWNER_API.search(str(value.get("apiVersion"))):
-                owners.append(value)
+            if isinstance(value, dict) and _DEPLOYER_API.search(str(value.get("apiVersion"))):
+                deployers.append(value)
     return (
-        replace(problem, hidden_owners=tuple(owners), scope=ProblemScope.SOURCE)
-        if owners
+        replace(problem, hidden_deployers=tuple(deployers), scope=ProblemScope.SOURCE)
+        if deployers
         else problem
     )
 

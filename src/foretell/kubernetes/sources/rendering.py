@@ -91,7 +91,7 @@ class Renderer(ABC, Generic[S]):
 
 
 class FileRenderer(Renderer[S]):
-    """A renderer whose sources are files that Foretell recognizes, also if no owner names them."""
+    """A renderer that recognizes its source files even if no deployer names them."""
 
     name: str
     """What reports call its files."""

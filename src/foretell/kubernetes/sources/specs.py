@@ -21,7 +21,7 @@ class UndeclaredField(AgentRejected):
 
 
 class FluxCheck(StrEnum):
-    """A kind of fault for which Flux 2.9 refuses to apply an owner's objects."""
+    """A kind of fault for which Flux 2.9 refuses to apply a deployer's objects."""
 
     DECRYPTION = "decryption"
     FILES = "files"
@@ -104,7 +104,7 @@ class RenderProblem:
     """Whether a chart fails even with a placeholder, for a value that no CI command sets."""
     has_placeholder: bool = False
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
-    hidden_owners: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
+    hidden_deployers: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
     """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
     answer: str = field(default="", compare=False)
     """As in `Diagnostic`."""

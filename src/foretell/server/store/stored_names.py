@@ -15,13 +15,14 @@ from typing import Any, Final
 from msgspec import inspect
 
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import Evidence, SourceUse
+from foretell.model.result import Evidence, ResourceChange, SourceUse
 from foretell.reasons import Reason
 
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
-    Evidence: {"diagnostics": "doubts"},
-    SourceUse: {"diagnostic": "obstacle"},
+    Evidence: {"lacks_only_deployers": "lacks_only_owners", "diagnostics": "doubts"},
+    SourceUse: {"deployer": "owner", "diagnostic": "obstacle"},
     Diagnostic: {"is_preexisting": "is_standing"},
+    ResourceChange: {"deployer": "owner"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

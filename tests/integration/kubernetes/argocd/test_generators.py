@@ -225,5 +225,5 @@ def test_the_clusters_of_another_argo_cd_are_left_out() -> None:
         ArgoCluster("other namespace", "c", namespace="team", host=""),
         ArgoCluster("other cluster", "d", namespace="argocd", host="eu"),
     ]
-    owner = RenderedObject("argoproj.io", "ApplicationSet", "argocd", "all", "", {})
-    assert select_clusters(clusters, owner) == tuple(clusters[:2])
+    deployer = RenderedObject("argoproj.io", "ApplicationSet", "argocd", "all", "", {})
+    assert select_clusters(clusters, deployer) == tuple(clusters[:2])

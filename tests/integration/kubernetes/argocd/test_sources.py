@@ -43,8 +43,8 @@ OVERLAY = {
 def read_spec(annotations: Any = None, **spec: Any) -> DeploySpec:
     spec = {"project": "retail", "destination": {"namespace": "shop"}, **spec}
     value = {"metadata": {"annotations": annotations}, "spec": spec}
-    owner = RenderedObject("argoproj.io", "Application", "ops", "web", dump(value), value)
-    return read_application(owner, [])
+    deployer = RenderedObject("argoproj.io", "Application", "ops", "web", dump(value), value)
+    return read_application(deployer, [])
 
 
 def read_source(*others: Any, **fields: Any) -> ArgoSource:

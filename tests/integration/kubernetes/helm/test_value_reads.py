@@ -35,7 +35,7 @@ def check(root: Path, before: str, after: str, *, has_effect: bool = True) -> li
         sides.append([ReleaseObjects(HELM, charts=(inputs.describe_chart(),))])
     objects = [make("v1/ConfigMap", "shop")] if has_effect else []
     row = compare_row([], objects, current_releases=sides[0], releases=sides[1])
-    assert row.changes_owners or not run_checks(ClusterInput([row]))
+    assert row.changes_deployers or not run_checks(ClusterInput([row]))
     return [finding.message for finding in run_checks(ClusterInput([row])).get("", ())]
 
 

@@ -105,7 +105,7 @@ async def test_a_plan_from_before_the_renames_keeps_its_fields(
             assert get_diagnostic(Reason.RENDERED_ALONE, *plan["targets"])
 
     (web,) = (target for target in plan["targets"] if target["resourceName"] == "web")
-    assert web["diff"]["resources"][0]["owner"] == "Application/default/web"
+    assert web["diff"]["resources"][0]["deployer"] == "Application/default/web"
 
 
 def test_old_workers_can_use_a_newer_schema(new_database: str) -> None:

@@ -20,7 +20,7 @@ from tests.real.kubernetes.conformance.scenario import (
 from tests.support.argocd.server import IN_CLUSTER
 from tests.support.git import Files
 
-OWNERS = "apps/owners.yaml"
+DEPLOYERS = "apps/deployers.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"
 
 
@@ -77,15 +77,15 @@ def argo(files: Files, edits: Files) -> Scenario:
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
     """Return a scenario with one Application, and with `root` only if that has to change it."""
-    if OWNERS in edits:
-        return argo({OWNERS: application(**spec), **files}, edits)
+    if DEPLOYERS in edits:
+        return argo({DEPLOYERS: application(**spec), **files}, edits)
     return Scenario({ROOT: application(**spec), **files}, edits)
 
 
 def edit_set(before: Json, after: Json | None, **fields: Any) -> Scenario:
     """Return a scenario in which a generator changes. None removes the ApplicationSet."""
-    edits = {OWNERS: application_set(after, **fields) if after else None}
-    return argo({**TEAMS, OWNERS: application_set(before, **fields)}, edits)
+    edits = {DEPLOYERS: application_set(after, **fields) if after else None}
+    return argo({**TEAMS, DEPLOYERS: application_set(before, **fields)}, edits)
 
 
 def teams(*names: str) -> Json:
@@ -144,8 +144,8 @@ SCENARIOS = {
         dict.fromkeys(APP),
         syncPolicy=make_policy(allowEmpty=True),
     ),
-    "finalizer": edit({**APP, **PROTECTED}, {OWNERS: None}),
-    "no-finalizer": edit(APP, {OWNERS: None}, cascades=False),
+    "finalizer": edit({**APP, **PROTECTED}, {DEPLOYERS: None}),
+    "no-finalizer": edit(APP, {DEPLOYERS: None}, cascades=False),
     # Changes that aren't applied
     "ignored-field": edit(WEB, SCALED, ignoreDifferences=REPLICAS),
     "ignored-field-in-sync": edit({**APP, **WEB}, SCALED_AND_EDITED, ignoreDifferences=REPLICAS),
@@ -166,11 +166,11 @@ SCENARIOS = {
         {**APP, "app/web.yaml": deployment(annotations=REPLACED)},
         {"app/a.yaml": config("a", "fast")},
     ),
-    # Other owners
-    "renamed": edit(APP, {OWNERS: application("web-2", wave=1)}),
-    "renamed-without-finalizer": edit(APP, {OWNERS: application("web-2")}, cascades=False),
+    # Other deployers
+    "renamed": edit(APP, {DEPLOYERS: application("web-2", wave=1)}),
+    "renamed-without-finalizer": edit(APP, {DEPLOYERS: application("web-2")}, cascades=False),
     "move": argo(
-        {**APP, **OTHER, OWNERS: application() + application("web-2", path="other")},
+        {**APP, **OTHER, DEPLOYERS: application() + application("web-2", path="other")},
         {"app/b.yaml": None, "other/b.yaml": config("b")},
     ),
     # Rendering
@@ -178,7 +178,7 @@ SCENARIOS = {
     "helm-parameters": edit(
         chart(),
         {
-            OWNERS: application(
+            DEPLOYERS: application(
                 path="chart",
                 options={"helm": {"parameters": [{"name": "mode", "value": "$ARGOCD_APP_NAME"}]}},
             )
@@ -206,7 +206,7 @@ SCENARIOS = {
         {"app/deep/c.yaml": config("c"), "app/deep/draft.yaml": config("draft")},
         options={"directory": {"recurse": True, "exclude": "*/draft.yaml"}},
     ),
-    "missing-path": edit(APP, {OWNERS: application(path="typo")}),
+    "missing-path": edit(APP, {DEPLOYERS: application(path="typo")}),
     # ApplicationSets
     "set-list": edit_set(teams("red", "blue"), teams("red", "green")),
     "set-preserves": edit_set(
@@ -220,7 +220,7 @@ SCENARIOS = {
     "set-directories": argo(
         {
             "teams/red/a.yaml": config("red"),
-            OWNERS: application_set(
+            DEPLOYERS: application_set(
                 {"git": {"repoURL": URL, "revision": "main", "directories": [{"path": "teams/*"}]}},
                 name="{{.path.basename}}",
             ),
@@ -231,7 +231,7 @@ SCENARIOS = {
         {
             **TEAMS,
             "apps/secret.yaml": cluster_secret("red"),
-            OWNERS: application_set(
+            DEPLOYERS: application_set(
                 {"clusters": {"selector": {"matchLabels": {LABEL: NS}}}},
                 name="{{.metadata.labels.team}}",
             ),

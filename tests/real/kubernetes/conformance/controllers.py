@@ -1,7 +1,8 @@
 """Have the real controllers apply a commit, and wait until they have finished.
 
-Owners get a commit one after another, in the order of their names. If a result depends on timing,
-Foretell shows the worse one (ADR 27), so such a scenario names its owners in the worse order.
+Deployers get a commit one after another, in the order of their names. If a result depends on
+timing, Foretell shows the worse one (ADR 27), so such a scenario names its deployers in the worse
+order.
 """
 
 import json
@@ -25,7 +26,7 @@ _MAX_STEPS = 30
 class Controller(ABC):
     """Deploys the repository of one scenario."""
 
-    owner_kinds: ClassVar[tuple[str, ...]]
+    deployer_kinds: ClassVar[tuple[str, ...]]
     field_manager: ClassVar[str]
 
     def __init__(self, servers: Servers, namespace: str, scenario: Scenario) -> None:
@@ -35,11 +36,11 @@ class Controller(ABC):
         self.url = f"{servers.git_url}/{namespace}"
 
     @abstractmethod
-    def reconcile(self, owner: Json, revision: str) -> str:
-        """Wait until the controller has handled an owner once more. Return its error, or ""."""
+    def reconcile(self, deployer: Json, revision: str) -> str:
+        """Wait until the controller has handled a deployer once more. Return its error, or ""."""
 
     def bootstrap(self) -> None:
-        """Create the namespace and the root owner."""
+        """Create the namespace and the root deployer."""
         self.objects.apply(
             {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.objects.namespace}},
             "tests",
@@ -48,48 +49,48 @@ class Controller(ABC):
             self.objects.apply(item, self.field_manager)
 
     def deploy(self, revision: str) -> list[str]:
-        """Reconcile each owner, and again whenever it changes. Return the owners' errors."""
+        """Reconcile each deployer, and again whenever it changes. Return the deployers' errors."""
         errors: dict[str, str] = {}
         for _ in range(_MAX_STEPS):
-            owners = {_describe(owner): owner for owner in self._list_owners()}
-            waiting = next((state for state in owners if state not in errors), None)
+            deployers = {_describe(deployer): deployer for deployer in self._list_deployers()}
+            waiting = next((state for state in deployers if state not in errors), None)
             if waiting is None:
-                return [errors[state] for state in owners if errors[state]]
-            errors[waiting] = self.reconcile(owners[waiting], revision)
-        raise AssertionError(f"the owners keep changing: {list(errors)}")
+                return [errors[state] for state in deployers if errors[state]]
+            errors[waiting] = self.reconcile(deployers[waiting], revision)
+        raise AssertionError(f"the deployers keep changing: {list(errors)}")
 
-    def _list_owners(self) -> list[Json]:
-        owners = (item for kind in self.owner_kinds for item in self.objects.list_kind(kind))
-        return sorted(owners, key=lambda owner: owner["metadata"]["name"])
-
-
-def _describe(owner: Json) -> str:
-    """Return a text that changes if an owner is edited, deleted or replaced."""
-    return json.dumps([owner["metadata"]["uid"], is_terminating(owner), owner["spec"]])
+    def _list_deployers(self) -> list[Json]:
+        deployers = (item for kind in self.deployer_kinds for item in self.objects.list_kind(kind))
+        return sorted(deployers, key=lambda deployer: deployer["metadata"]["name"])
 
 
-def _find_condition(owner: Json, **wanted: str) -> str:
+def _describe(deployer: Json) -> str:
+    """Return a text that changes if a deployer is edited, deleted or replaced."""
+    return json.dumps([deployer["metadata"]["uid"], is_terminating(deployer), deployer["spec"]])
+
+
+def _find_condition(deployer: Json, **wanted: str) -> str:
     """Return the message of the condition that has these fields, or ""."""
-    conditions = get_maps(owner, "status", "conditions")
+    conditions = get_maps(deployer, "status", "conditions")
     return next((item["message"] for item in conditions if wanted.items() <= item.items()), "")
 
 
 class ArgoController(Controller):
     """Argo CD. The test asks for refreshes, as a webhook does, and starts manual syncs."""
 
-    owner_kinds = ("Application", "ApplicationSet")
+    deployer_kinds = ("Application", "ApplicationSet")
     field_manager = "argocd-controller"
 
-    def reconcile(self, owner: Json, revision: str) -> str:
-        if owner["kind"] == "ApplicationSet":
-            return self._refresh_set(owner)
-        application = self._refresh(owner)
+    def reconcile(self, deployer: Json, revision: str) -> str:
+        if deployer["kind"] == "ApplicationSet":
+            return self._refresh_set(deployer)
+        application = self._refresh(deployer)
         if application and "automated" not in get_map(application, "spec", "syncPolicy"):
-            self.objects.patch(owner, {"operation": {"sync": {}}})
-            application = self.objects.wait_for(owner, _is_idle)
-        if application and _get_operation(application) != _get_operation(owner):
+            self.objects.patch(deployer, {"operation": {"sync": {}}})
+            application = self.objects.wait_for(deployer, _is_idle)
+        if application and _get_operation(application) != _get_operation(deployer):
             # Argo CD refreshes after a sync. That must not fetch the next commit out of turn.
-            application = self._refresh(owner)
+            application = self._refresh(deployer)
         if application is None:
             return ""
         operation = _get_operation(application)
@@ -105,14 +106,14 @@ class ArgoController(Controller):
             application, lambda item: not _has_annotation(item, key) and _is_idle(item)
         )
 
-    def _refresh_set(self, owner: Json) -> str:
+    def _refresh_set(self, deployer: Json) -> str:
         def find_error(item: Json) -> str:
             return _find_condition(item, type="ErrorOccurred", status="True")
 
         key = "argocd.argoproj.io/application-set-refresh"
-        self.objects.annotate(owner, key, "true")
+        self.objects.annotate(deployer, key, "true")
         refreshed = self.objects.wait_for(
-            owner, lambda item: not _has_annotation(item, key) or bool(find_error(item))
+            deployer, lambda item: not _has_annotation(item, key) or bool(find_error(item))
         )
         return find_error(refreshed or {})
 
@@ -136,7 +137,7 @@ class FluxController(Controller):
     helm-controller. A GitRepository gets a commit when it's the turn of its first Kustomization.
     """
 
-    owner_kinds = ("Kustomization",)
+    deployer_kinds = ("Kustomization",)
     field_manager = "kustomize-controller"
 
     def __init__(self, servers: Servers, namespace: str, scenario: Scenario) -> None:
@@ -150,14 +151,14 @@ class FluxController(Controller):
         subprocess.run(command, cwd=self.repository, check=True)
         return [*super().deploy(revision), *filter(None, self._run_releases())]
 
-    def reconcile(self, owner: Json, revision: str) -> str:
-        self._publish(owner["spec"]["sourceRef"]["name"], revision)
+    def reconcile(self, deployer: Json, revision: str) -> str:
+        self._publish(deployer["spec"]["sourceRef"]["name"], revision)
         # The first pass only adds the finalizer, but counts as an answer.
-        self.objects.wait_for(owner, lambda item: "finalizers" in item["metadata"])
+        self.objects.wait_for(deployer, lambda item: "finalizers" in item["metadata"])
         request = str(next(self._requests))
-        self.objects.annotate(owner, "reconcile.fluxcd.io/requestedAt", request)
+        self.objects.annotate(deployer, "reconcile.fluxcd.io/requestedAt", request)
         handled = self.objects.wait_for(
-            owner, lambda item: get_field(item, "status", "lastHandledReconcileAt") == request
+            deployer, lambda item: get_field(item, "status", "lastHandledReconcileAt") == request
         )
         return _find_condition(handled or {}, type="Ready", status="False")
 

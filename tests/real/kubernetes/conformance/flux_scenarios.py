@@ -17,7 +17,7 @@ from tests.real.kubernetes.conformance.scenario import (
 )
 from tests.support.git import Files
 
-OWNERS = "cluster/owners.yaml"
+DEPLOYERS = "cluster/deployers.yaml"
 PREFIX = "kustomize.toolkit.fluxcd.io"
 
 
@@ -54,14 +54,14 @@ def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
     To save time, there is no `root` unless it has something to change.
     """
     if any(path.startswith("cluster/") for path in edits):
-        return flux({OWNERS: kustomization(**spec), **files}, edits)
+        return flux({DEPLOYERS: kustomization(**spec), **files}, edits)
     return Scenario({ROOT: kustomization(**spec), **files}, edits)
 
 
 def suspended(edits: Files) -> Scenario:
     """Return a scenario with a Kustomization that was suspended after it deployed `APP`."""
-    scenario = flux({**APP, OWNERS: kustomization(suspend=True)}, edits)
-    return replace(scenario, earlier={OWNERS: kustomization()})
+    scenario = flux({**APP, DEPLOYERS: kustomization(suspend=True)}, edits)
+    return replace(scenario, earlier={DEPLOYERS: kustomization()})
 
 
 def marked(key: str, value: str, mode: str = "slow") -> Files:
@@ -94,25 +94,25 @@ SCENARIOS = {
     "no-prune": edit(APP, MIXED_EDITS, prune=False),
     "prune-disabled": edit({**APP, **marked("prune", "disabled")}, {"app/b.yaml": None}),
     "prune-turned-off-too-late": edit(
-        APP, {OWNERS: kustomization("early", prune=False), "app/b.yaml": None}, name="early"
+        APP, {DEPLOYERS: kustomization("early", prune=False), "app/b.yaml": None}, name="early"
     ),
-    "prune-turned-on": edit(APP, {OWNERS: kustomization(), "app/b.yaml": None}, prune=False),
-    "owner-removed": edit({**APP, **marked("prune", "disabled")}, {OWNERS: None}),
-    "policy-orphan": edit(APP, {OWNERS: None}, deletionPolicy="Orphan"),
-    "policy-delete": edit(APP, {OWNERS: None}, prune=False, deletionPolicy="Delete"),
-    "parent-removed": edit(NESTED, {OWNERS: None}, path="other"),
+    "prune-turned-on": edit(APP, {DEPLOYERS: kustomization(), "app/b.yaml": None}, prune=False),
+    "deployer-removed": edit({**APP, **marked("prune", "disabled")}, {DEPLOYERS: None}),
+    "policy-orphan": edit(APP, {DEPLOYERS: None}, deletionPolicy="Orphan"),
+    "policy-delete": edit(APP, {DEPLOYERS: None}, prune=False, deletionPolicy="Delete"),
+    "parent-removed": edit(NESTED, {DEPLOYERS: None}, path="other"),
     "parent-keeps-child": edit(NESTED, {"other/child.yaml": None}, path="other", prune=False),
     "namespace-removed": flux(
         {
             **APP,
-            OWNERS: kustomization(targetNamespace=SHOP),
+            DEPLOYERS: kustomization(targetNamespace=SHOP),
             "cluster/shop.yaml": document("Namespace", {"name": SHOP, "labels": {LABEL: NS}}),
         },
-        {"cluster/shop.yaml": None, OWNERS: None},
+        {"cluster/shop.yaml": None, DEPLOYERS: None},
     ),
     # Changes that aren't applied
     "suspended": suspended(MIXED_EDITS),
-    "suspended-owner-removed": suspended({OWNERS: None}),
+    "suspended-deployer-removed": suspended({DEPLOYERS: None}),
     "reconcile-disabled": edit(APP, marked("reconcile", "disabled", "fast")),
     "if-not-present": edit(
         {**APP, **marked("ssa", "IfNotPresent")}, marked("ssa", "IfNotPresent", "fast")
@@ -128,19 +128,22 @@ SCENARIOS = {
     "force-annotation": edit(
         WEB, {"app/web.yaml": deployment(app="shop", annotations={f"{PREFIX}/force": "enabled"})}
     ),
-    # Other owners
-    "renamed": edit(APP, {OWNERS: kustomization("web-2")}),
-    "renamed-without-prune": edit(APP, {OWNERS: kustomization("web-2")}, prune=False),
-    "move": flux({**APP, **OTHER, OWNERS: kustomization() + kustomization("web-2", "other")}, MOVE),
+    # Other deployers
+    "renamed": edit(APP, {DEPLOYERS: kustomization("web-2")}),
+    "renamed-without-prune": edit(APP, {DEPLOYERS: kustomization("web-2")}, prune=False),
+    "move": flux(
+        {**APP, **OTHER, DEPLOYERS: kustomization() + kustomization("web-2", "other")}, MOVE
+    ),
     "move-without-prune": flux(
-        {**APP, **OTHER, OWNERS: kustomization(prune=False) + kustomization("web-2", "other")}, MOVE
+        {**APP, **OTHER, DEPLOYERS: kustomization(prune=False) + kustomization("web-2", "other")},
+        MOVE,
     ),
     # Rendering
-    "new-path": edit({**APP, **OTHER}, {OWNERS: kustomization(path="other")}),
-    "name-prefix": edit(APP, {OWNERS: kustomization(namePrefix="eu-")}),
+    "new-path": edit({**APP, **OTHER}, {DEPLOYERS: kustomization(path="other")}),
+    "name-prefix": edit(APP, {DEPLOYERS: kustomization(namePrefix="eu-")}),
     "variable-forms": edit(
         {"app/a.yaml": config("a", FORMS), "app/b.yaml": config("b", "${ZONE:2:1}x")},
-        {OWNERS: kustomization(postBuild=variables(ZONE="us-east"))},
+        {DEPLOYERS: kustomization(postBuild=variables(ZONE="us-east"))},
         postBuild=variables(ZONE="eu-west"),
     ),
     "variables-from-config-map": edit(
@@ -154,7 +157,7 @@ SCENARIOS = {
     ),
     "substitute-always": edit(
         {"app/a.yaml": config("a", "${MODE:=strict}")},
-        {OWNERS: kustomization(postBuild={"substituteStrategy": "Always"})},
+        {DEPLOYERS: kustomization(postBuild={"substituteStrategy": "Always"})},
     ),
     "merged-images": edit(
         {"app/web.yaml": deployment("web"), **overlay("images: [{name: web, newTag: v1}]")},
@@ -185,7 +188,7 @@ SCENARIOS = {
     "unset-variable": edit(
         APP, {"app/a.yaml": config("a", "/data/${OLD}")}, postBuild=variables(ZONE="eu")
     ),
-    "no-namespace": edit(APP, {OWNERS: kustomization(targetNamespace=None)}),
-    "missing-path": edit(APP, {OWNERS: kustomization(path="typo")}),
+    "no-namespace": edit(APP, {DEPLOYERS: kustomization(targetNamespace=None)}),
+    "missing-path": edit(APP, {DEPLOYERS: kustomization(path="typo")}),
     "duplicate-object": edit(APP, {"app/copy.yaml": config("a")}),
 }

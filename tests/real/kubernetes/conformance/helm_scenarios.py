@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.real.kubernetes.conformance.flux_scenarios import OWNERS, flux
+from tests.real.kubernetes.conformance.flux_scenarios import DEPLOYERS, flux
 from tests.real.kubernetes.conformance.scenario import (
     NS,
     Scenario,
@@ -30,7 +30,7 @@ def release(name: str = "web", upgrade: dict[str, bool] | None = None, **fields:
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
     """Return a scenario with one HelmRelease that has these fields."""
-    return flux({OWNERS: release(**spec), **chart(), **files}, edits)
+    return flux({DEPLOYERS: release(**spec), **chart(), **files}, edits)
 
 
 def template(name: str, text: str | None) -> Files:
@@ -47,15 +47,15 @@ SCENARIOS = {
     "upgrade": edit(
         EXTRAS,
         {
-            OWNERS: release(values={"mode": "fast"}),
+            DEPLOYERS: release(values={"mode": "fast"}),
             **dict.fromkeys(EXTRAS),
             **template("new", config("new")),
         },
     ),
     "overridden-default": edit({}, {"chart/values.yaml": "mode: fast"}, values={"mode": "own"}),
-    "uninstall": edit({**EXTRAS, "chart/crds/items.yaml": crd()}, {OWNERS: None}),
-    "release-name": edit(EXTRAS, {OWNERS: release(releaseName="shop")}),
-    "default-release-name": edit({}, {OWNERS: release(releaseName="web")}),
+    "uninstall": edit({**EXTRAS, "chart/crds/items.yaml": crd()}, {DEPLOYERS: None}),
+    "release-name": edit(EXTRAS, {DEPLOYERS: release(releaseName="shop")}),
+    "default-release-name": edit({}, {DEPLOYERS: release(releaseName="web")}),
     "crds-folder": edit(
         {"chart/crds/items.yaml": crd(), "chart/crds/olds.yaml": crd("olds")},
         {

@@ -1,4 +1,4 @@
-"""What each owner does with a change to one of its objects."""
+"""What each deployer does with a change to one of its objects."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.argocd import owner as argo_rules
+from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
-from foretell.kubernetes.diff.owners import Owners
+from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
-from foretell.kubernetes.flux import owner as flux_rules
+from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.impact import is_destructive
 from foretell.model.result import Impact
@@ -33,28 +33,28 @@ _READERS = {
 }
 
 
-def read_owner(kind: str, name: str = "web", finalizer: str = "", **spec: Any) -> ReleaseObjects:
+def read_deployer(kind: str, name: str = "web", finalizer: str = "", **spec: Any) -> ReleaseObjects:
     value = {"metadata": {"finalizers": [finalizer] if finalizer else []}, "spec": spec}
     return _READERS[kind](RenderedObject("", kind, "ci", name, json.dumps(value), value), [])
 
 
 def flux(name: str = "web", **spec: Any) -> ReleaseObjects:
-    return read_owner("Kustomization", name, **PRUNE | spec)
+    return read_deployer("Kustomization", name, **PRUNE | spec)
 
 
 def helm(name: str = "web", chart: str = "web", **spec: Any) -> ReleaseObjects:
-    return replace(read_owner("HelmRelease", name, **spec), chart=ChartVersion(chart))
+    return replace(read_deployer("HelmRelease", name, **spec), chart=ChartVersion(chart))
 
 
 def argo(
     *options: str, automated: Json | None = PRUNE, finalizer: str = FINALIZER, **spec: Any
 ) -> ReleaseObjects:
     policy = {"automated": automated, "syncOptions": options}
-    return read_owner("Application", finalizer=finalizer, syncPolicy=policy, **spec)
+    return read_deployer("Application", finalizer=finalizer, syncPolicy=policy, **spec)
 
 
 def argo_set(policy: str, finalizer: str = "") -> ReleaseObjects:
-    return read_owner(
+    return read_deployer(
         "ApplicationSet", finalizer=finalizer, syncPolicy={"applicationsSync": policy}
     )
 
@@ -80,11 +80,14 @@ CRD = {
 
 def plan(current: Side, proposed: Side) -> Comparison:
     releases = [
-        [replace(owner, text="\n---\n".join(map(json.dumps, objects))) for owner, objects in side]
+        [
+            replace(deployer, text="\n---\n".join(map(json.dumps, objects)))
+            for deployer, objects in side
+        ]
         for side in (current, proposed)
     ]
     before, after = ("\n---\n".join(release.text for release in side) for side in releases)
-    return compare(before, after, owners=Owners(releases[0], releases[1]))
+    return compare(before, after, deployers=Deployers(releases[0], releases[1]))
 
 
 def describe(comparison: Comparison, name: str = "ledger") -> str:
@@ -94,7 +97,7 @@ def describe(comparison: Comparison, name: str = "ledger") -> str:
 
 
 @pytest.mark.parametrize(
-    ("owner", "annotations", "expected"),
+    ("deployer", "annotations", "expected"),
     [
         (flux(), {}, "deleted"),
         (flux(prune=False), {}, "kept: its Kustomization has prune: false"),
@@ -135,15 +138,15 @@ def describe(comparison: Comparison, name: str = "ledger") -> str:
         (argo_set("create-delete"), {SYNC: "Prune=false"}, "deleted"),
     ],
 )
-def test_a_removed_object(owner: ReleaseObjects, annotations: Json, expected: str) -> None:
-    result = plan([(owner, [claim(annotations)])], [(owner, [])])
+def test_a_removed_object(deployer: ReleaseObjects, annotations: Json, expected: str) -> None:
+    result = plan([(deployer, [claim(annotations)])], [(deployer, [])])
     assert describe(result) == expected
     assert result.has_changes
     assert (result.changes[0].impact is Impact.DATA_LOSS) == expected.startswith("deleted")
 
 
 @pytest.mark.parametrize(
-    ("owner", "annotations", "expected"),
+    ("deployer", "annotations", "expected"),
     [
         (flux(), {}, "deleted: its Kustomization is deleted"),
         (flux(prune=False), {}, "kept: its Kustomization has prune: false"),
@@ -174,18 +177,20 @@ def test_a_removed_object(owner: ReleaseObjects, annotations: Json, expected: st
         (argo_set("create-only", FINALIZER), {}, "kept: applicationsSync: create-only"),
     ],
 )
-def test_a_deleted_or_renamed_owner(
-    owner: ReleaseObjects, annotations: Json, expected: str
+def test_a_deleted_or_renamed_deployer(
+    deployer: ReleaseObjects, annotations: Json, expected: str
 ) -> None:
     objects = [claim(annotations)]
-    assert describe(plan([(owner, objects)], [])) == expected
-    renamed = plan([(owner, objects)], [(replace(owner, owner="Owner/ci/new"), objects)])
+    assert describe(plan([(deployer, objects)], [])) == expected
+    renamed = plan(
+        [(deployer, objects)], [(replace(deployer, deployer="Deployer/ci/new"), objects)]
+    )
     if expected.startswith("kept"):
         assert (renamed.changes, renamed.warnings) == ((), ())
     else:
         (change,) = renamed.changes
         assert (change.effect, change.impact) == ("recreated", Impact.DATA_LOSS)
-        assert f"{owner.owner} can delete it first" in change.reason
+        assert f"{deployer.deployer} can delete it first" in change.reason
 
 
 def test_argo_cd_never_deletes_a_crd() -> None:
@@ -205,7 +210,7 @@ def flux_ignoring(**target: str) -> ReleaseObjects:
 
 
 @pytest.mark.parametrize(
-    ("owner", "annotations", "spec", "expected"),
+    ("deployer", "annotations", "spec", "expected"),
     [
         (flux(), {}, IMMUTABLE, "updated"),
         (flux(force=True), {}, MUTABLE, "updated"),
@@ -289,9 +294,9 @@ def flux_ignoring(**target: str) -> ReleaseObjects:
     ],
 )
 def test_an_edited_object(
-    owner: ReleaseObjects, annotations: Json, spec: Json, expected: str
+    deployer: ReleaseObjects, annotations: Json, spec: Json, expected: str
 ) -> None:
-    result = plan([(owner, [claim(annotations)])], [(owner, [claim(annotations, **spec)])])
+    result = plan([(deployer, [claim(annotations)])], [(deployer, [claim(annotations, **spec)])])
     assert describe(result) == expected
     (change,) = result.changes
     assert result.has_changes
@@ -301,7 +306,7 @@ def test_an_edited_object(
 
 
 @pytest.mark.parametrize(
-    ("owner", "annotations", "spec", "expected"),
+    ("deployer", "annotations", "spec", "expected"),
     [
         (argo(ignoreDifferences=IGNORED), {}, IMMUTABLE, "updated"),
         (argo(), {"helm.sh/hook": "pre-install"}, MUTABLE, "updated"),
@@ -310,17 +315,17 @@ def test_an_edited_object(
     ],
 )
 def test_a_sync_that_another_object_starts(
-    owner: ReleaseObjects, annotations: Json, spec: Json, expected: str
+    deployer: ReleaseObjects, annotations: Json, spec: Json, expected: str
 ) -> None:
-    current = [(owner, [claim(annotations), settings("slow")])]
-    proposed = [(owner, [claim(annotations, **spec), settings("fast")])]
+    current = [(deployer, [claim(annotations), settings("slow")])]
+    proposed = [(deployer, [claim(annotations, **spec), settings("fast")])]
     assert describe(plan(current, proposed)) == expected
     assert plan(current, current).changes == ()
 
 
 def test_an_update_leaves_out_the_ignored_fields() -> None:
-    owner = argo(RESPECT, ignoreDifferences=IGNORED)
-    (change,) = plan([(owner, [claim()])], [(owner, [claim(**IMMUTABLE, **MUTABLE)])]).changes
+    deployer = argo(RESPECT, ignoreDifferences=IGNORED)
+    (change,) = plan([(deployer, [claim()])], [(deployer, [claim(**IMMUTABLE, **MUTABLE)])]).changes
     assert change.tags == ("not applied: spec.storageClassName",)
     assert (change.effect, change.impact) == ("updated", Impact.CONFIGURATION)
 
@@ -371,7 +376,7 @@ def test_a_rule_that_changes_with_the_files_may_come_too_late(
         (argo(automated=None), argo(automated=None), "applies its changes at the next manual sync"),
     ],
 )
-def test_a_note_explains_the_owner(
+def test_a_note_explains_the_deployer(
     before: ReleaseObjects, after: ReleaseObjects, warning: str
 ) -> None:
     result = plan([(before, [settings("slow")])], [(after, [settings("fast")])])
@@ -410,9 +415,9 @@ def test_a_new_helm_release_upgrades_the_release_that_a_suspended_one_leaves() -
 def test_an_edited_chart_in_git_waits_for_a_new_version() -> None:
     def edit(version: str, **chart: str) -> str:
         spec = {"sourceRef": {"kind": "GitRepository"}, **chart}
-        owner = read_owner("HelmRelease", chart={"spec": spec})
-        before = replace(owner, chart=ChartVersion("web", "1", "a"))
-        after = replace(owner, chart=ChartVersion("web", version, "b"))
+        deployer = read_deployer("HelmRelease", chart={"spec": spec})
+        before = replace(deployer, chart=ChartVersion("web", "1", "a"))
+        after = replace(deployer, chart=ChartVersion("web", version, "b"))
         return describe(plan([(before, [claim()])], [(after, [claim(**MUTABLE)])]))
 
     assert edit("1") == "updated: when the version in Chart.yaml changes"
@@ -422,7 +427,11 @@ def test_an_edited_chart_in_git_waits_for_a_new_version() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        (flux("a"), flux("b"), "recreated: its old owner Kustomization/ci/a can delete it first"),
+        (
+            flux("a"),
+            flux("b"),
+            "recreated: its old owner Kustomization/ci/a can delete it first",
+        ),
         (flux("a"), flux("b", prune=False), "recreated"),
         (flux("a", prune=False), flux("b"), ""),
         (flux("a", suspend=True), flux("b"), ""),
@@ -444,24 +453,24 @@ def test_a_move_gets_a_warning_unless_it_is_a_finding() -> None:
     assert move(settings("slow"), claim()) == ()
 
 
-def test_two_owners_are_named() -> None:
+def test_two_deployers_are_named() -> None:
     one = [(flux("a"), [claim()]), (flux("b"), [])]
     both = [(flux("a"), [claim()]), (flux("b"), [claim()])]
-    edited = [(owner, [claim({"team": "red"})]) for owner, _ in both]
+    edited = [(deployer, [claim({"team": "red"})]) for deployer, _ in both]
     assert "ci/a and Kustomization/ci/b both deploy" in plan(both, edited).warnings[-1]
-    assert "both deploy" not in str(plan(one, both).warnings)  # a new second owner is a finding
+    assert "both deploy" not in str(plan(one, both).warnings)  # a new second deployer is a finding
     assert describe(plan(both, one)).startswith("recreated: its old owner Kustomization/ci/b")
 
 
-def test_the_configured_path_yields_to_the_owner_that_deploys_it() -> None:
-    root, owner = ReleaseObjects(APPLY), flux(prune=False)
-    both = [(root, [claim()]), (owner, [claim()])]
-    assert describe(plan(both, [(root, []), (owner, [])])).startswith("kept")
+def test_the_configured_path_yields_to_the_deployer_that_deploys_it() -> None:
+    root, deployer = ReleaseObjects(APPLY), flux(prune=False)
+    both = [(root, [claim()]), (deployer, [claim()])]
+    assert describe(plan(both, [(root, []), (deployer, [])])).startswith("kept")
     assert describe(plan([(root, [claim()])], both)) == ""
 
 
 @pytest.mark.parametrize(
-    ("owner", "remaining", "expected"),
+    ("deployer", "remaining", "expected"),
     [
         (flux(), [], "deleted: its Namespace is deleted"),
         (flux(), [claim({f"{FLUX}prune": "disabled"})], "deleted: its Namespace is deleted"),
@@ -470,10 +479,10 @@ def test_the_configured_path_yields_to_the_owner_that_deploys_it() -> None:
     ],
 )
 def test_a_namespace_takes_its_objects_along(
-    owner: ReleaseObjects, remaining: list[Json], expected: str
+    deployer: ReleaseObjects, remaining: list[Json], expected: str
 ) -> None:
     current = [NAMESPACE, *(remaining or [claim({f"{FLUX}prune": "disabled"})]), settings("slow")]
-    result = plan([(owner, current)], [(owner, [*remaining, settings("slow")])])
+    result = plan([(deployer, current)], [(deployer, [*remaining, settings("slow")])])
     assert (describe(result), describe(result, "settings")) == (expected, "")
 
 
@@ -489,11 +498,11 @@ def test_a_recreated_crd_takes_its_objects_along() -> None:
 
 
 def test_changes_that_are_not_applied_have_their_own_count_and_tag() -> None:
-    owner = flux(suspend=True)
-    result = plan([(owner, [claim(), settings("slow")])], [(owner, [settings("fast")])])
+    deployer = flux(suspend=True)
+    result = plan([(deployer, [claim(), settings("slow")])], [(deployer, [settings("fast")])])
     assert describe_counts(count_changes(result.changes)) == "2 not applied"
     assert result.changes[0].tags == ("not applied: its Kustomization is suspended",)
-    assert result.changes[0].owner == "Kustomization/ci/web"
+    assert result.changes[0].deployer == "Kustomization/ci/web"
 
 
 def test_a_recreated_secret_stays_masked() -> None:

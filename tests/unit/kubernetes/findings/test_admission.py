@@ -81,7 +81,7 @@ def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
     ],
 )
 def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
-    release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), owner="Application/shop")
+    release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), deployer="Application/shop")
     row = compare_row([], [added], releases=[release])
     cluster = ClusterInput([row], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected

@@ -31,13 +31,13 @@ def check(
 
 
 def owning(
-    deployer_rules: DeployerRules, owner: str, *objects: KubeObject, **fields: Any
+    deployer_rules: DeployerRules, deployer: str, *objects: KubeObject, **fields: Any
 ) -> ReleaseObjects:
     members = (
         Identity(*read_group_kind(item), "" if item is CRD else "app", item["metadata"]["name"])
         for item in objects
     )
-    return ReleaseObjects(deployer_rules, owner=owner, members=tuple(members), **fields)
+    return ReleaseObjects(deployer_rules, deployer=deployer, members=tuple(members), **fields)
 
 
 @pytest.mark.parametrize(

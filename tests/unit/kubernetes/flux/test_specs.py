@@ -22,12 +22,12 @@ ENCRYPTED = "ENC[AES256_GCM,data:YQ==,type:str]"
 
 def parse(text: str) -> list[RenderedObject]:
     objects = read_objects([YamlDocument(text)], DeploySpec((), "shop")).objects
-    return [replace(item, owners=("", "Kustomization/shop/parent")) for item in objects]
+    return [replace(item, deployers=("", "Kustomization/shop/parent")) for item in objects]
 
 
 def read_release(others: str = "", **spec: Any) -> DeploySpec:
-    owner, *objects = parse(manifest("HelmRelease", "web", **{"chart": CHART} | spec) + others)
-    return read_helm_release(owner, objects)
+    deployer, *objects = parse(manifest("HelmRelease", "web", **{"chart": CHART} | spec) + others)
+    return read_helm_release(deployer, objects)
 
 
 def get_release(spec: DeploySpec) -> Release:
@@ -123,9 +123,9 @@ def test_reads_the_options_of_a_release() -> None:
 
 def test_a_field_of_an_older_version_is_unknown() -> None:
     text = manifest("Kustomization", "web", sourceRef=SOURCE, patchesJson6902=[{}])
-    (owner,) = parse(text.replace("/v1", "/v1beta2"))
+    (deployer,) = parse(text.replace("/v1", "/v1beta2"))
     with pytest.raises(NotRenderable, match=r"spec\.patchesJson6902 isn't supported"):
-        read_kustomization(owner, [])
+        read_kustomization(deployer, [])
 
 
 @pytest.mark.parametrize(
@@ -138,12 +138,12 @@ def test_a_field_of_an_older_version_is_unknown() -> None:
     ],
 )
 def test_reads_variables(post_build: dict[str, Any], values: dict[str, str] | None) -> None:
-    owner, *objects = parse(
+    deployer, *objects = parse(
         manifest("Kustomization", "web", sourceRef=SOURCE, postBuild=post_build)
         + manifest("ConfigMap", "data", data={"A": "a", "B": "b"})
         + manifest("Secret", "data", stringData={"A": CANARY})
     )
-    variables = read_kustomization(owner, objects).variables
+    variables = read_kustomization(deployer, objects).variables
     assert (variables and variables.values) == values
 
 
@@ -158,15 +158,15 @@ def test_reads_variables(post_build: dict[str, Any], values: dict[str, str] | No
     ],
 )
 def test_refuses_a_kustomization_as_flux_does(spec: dict[str, Any], message: str) -> None:
-    (owner,) = parse(manifest("Kustomization", "web", **{"sourceRef": SOURCE} | spec))
+    (deployer,) = parse(manifest("Kustomization", "web", **{"sourceRef": SOURCE} | spec))
     with pytest.raises(AgentRejected, match=message) as caught:
-        read_kustomization(owner, [])
+        read_kustomization(deployer, [])
     assert caught.type is AgentRejected
 
 
 def test_the_top_folder_has_the_url_of_its_source() -> None:
-    owner, *objects = parse(
+    deployer, *objects = parse(
         manifest("Kustomization", "web", sourceRef=SOURCE, path="./")
         + manifest("GitRepository", "flux-system", url=URL)
     )
-    assert [(item.path, item.url) for item in list_paths(owner, objects)] == [(".", URL)]
+    assert [(item.path, item.url) for item in list_paths(deployer, objects)] == [(".", URL)]

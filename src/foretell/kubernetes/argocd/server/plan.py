@@ -10,7 +10,7 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
-from foretell.kubernetes.argocd.owner import make_application_rules
+from foretell.kubernetes.argocd.deployer import make_application_rules
 from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
     differ_only_in_revisions,
@@ -104,7 +104,7 @@ class ApplicationPlanner:
         if before is not None and before.error and target.live_app is not None:
             before = replace(before, text=make_deleted_object_stubs(target.live_app, after))
         phases.begin("compare")
-        before, after = _add_owners(target, before, after)
+        before, after = _add_deployers(target, before, after)
         done = await self._compare(target, before, after, proposed)
         revision = after.revision if after else ""
         notes = (*list_current_notes(target), *list_proposed_notes(target, proposed), *done.notes)
@@ -357,20 +357,20 @@ def _describe_side_effects(
         )
 
 
-def _add_owners(
+def _add_deployers(
     target: ApplicationTarget, before: RenderedApplication | None, after: RenderedApplication | None
 ) -> tuple[RenderedApplication | None, RenderedApplication | None]:
     """Return both renders with the rules of their Application."""
     live_app, desired, is_same_render = target.live_app, target.desired, before is after
     if before and live_app:
         deployer_rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
-        release = ReleaseObjects(deployer_rules, owner=f"Application/{live_app.name}")
+        release = ReleaseObjects(deployer_rules, deployer=f"Application/{live_app.name}")
         before = replace(before, releases=(release,))
     if after:
         finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
         deployer_rules = make_application_rules(desired.spec.fields, finalizers)
-        owner = f"Application/{desired.name}"
-        release = ReleaseObjects(deployer_rules, owner=owner, is_empty=not after.text)
+        deployer = f"Application/{desired.name}"
+        release = ReleaseObjects(deployer_rules, deployer=deployer, is_empty=not after.text)
         after = replace(after, releases=(release,))
     return after if is_same_render else before, after
 

@@ -250,8 +250,9 @@ def _list_rival_services(
         if other in services:
             continue
         for service in services:
-            # A removed Service is in the way only if the same owner prunes it after applying this
-            # one. Argo CD prunes first, and a different owner prunes while this one retries.
+            # A removed Service is in the way only if the same deployer prunes it after applying
+            # this one. Argo CD prunes first, and a different deployer prunes while this one
+            # retries.
             prunes_first = (
                 service.release and service.release.deployer_rules.tool is DeployTool.ARGO_CD
             )

@@ -197,8 +197,8 @@ class _Judge:
     ) -> tuple[list[RawFinding], str]:
         item, api_version = candidate.after, candidate.after.value["apiVersion"]
         if answer is Answer.NO_CRD:
-            is_owner = is_deployer(item) or item.identity.group_kind == PROJECT
-            return [], "" if is_owner else "no CRD in the manifests"
+            is_deployer_kind = is_deployer(item) or item.identity.group_kind == PROJECT
+            return [], "" if is_deployer_kind else "no CRD in the manifests"
         peers = self.cluster.before.list_kind(item.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"

@@ -1,4 +1,4 @@
-"""Read the rules by which Flux applies and deletes the objects of an owner.
+"""Read the rules by which Flux applies and deletes the objects of a deployer.
 
 Source: the API references at https://fluxcd.io/flux/components/, and the controllers' code. A field
 of the wrong type counts as unset here, because reading the spec reports it.
@@ -27,10 +27,10 @@ Spec = Mapping[str, Any]
 
 
 def read_kustomization_rules(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of a Kustomization. `objects` are those that it may refer to."""
-    spec = get_map(owner.value, "spec")
+    spec = get_map(deployer.value, "spec")
     suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
     no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
     policy = spec.get("deletionPolicy")
@@ -40,13 +40,13 @@ def read_kustomization_rules(
     deployer_rules = DeployerRules(
         DeployTool.FLUX,
         suspension=suspension,
-        source_suspension=_find_suspended_source(spec, owner.namespace, objects),
+        source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
         no_prune=no_prune,
         no_cascade=suspension or no_cascade,
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
     )
-    return ReleaseObjects(deployer_rules, owner=owner.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.title)
 
 
 def _read_ignore_rule(rule: Spec) -> IgnoredFields:
@@ -60,10 +60,10 @@ def _read_ignore_rule(rule: Spec) -> IgnoredFields:
 
 
 def read_resource_set_rules(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of a ResourceSet (Flux Operator's docs, "Reconciliation configuration")."""
-    annotations = get_map(owner.value, "metadata", "annotations")
+    annotations = get_map(deployer.value, "metadata", "annotations")
     is_disabled = (
         str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
     )
@@ -71,20 +71,20 @@ def read_resource_set_rules(
     deployer_rules = DeployerRules(
         DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension
     )
-    return ReleaseObjects(deployer_rules, owner=owner.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.title)
 
 
 def read_helm_release_rules(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of a HelmRelease. Raises AgentRejected for an unknown CRD policy.
 
     `upgrade.force` replaces objects in place, and no setting under `uninstall` keeps an object.
     """
-    spec = get_map(owner.value, "spec")
+    spec = get_map(deployer.value, "spec")
     install, upgrade = get_map(spec, "install"), get_map(spec, "upgrade")
     suspension = "its HelmRelease is suspended" if spec.get("suspend") is True else ""
-    chart = get_map(spec, "chart", "spec") or _find_source(spec, owner.namespace, objects)
+    chart = get_map(spec, "chart", "spec") or _find_source(spec, deployer.namespace, objects)
     is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
     # See `ReleaseTargetChanged` in helm-controller's internal/action/verify.go.
     keeps_release = upgrade.get("chartNameChangeStrategy") == "InPlaceUpdate"
@@ -92,7 +92,7 @@ def read_helm_release_rules(
     deployer_rules = replace(
         read_crd_policies(spec),
         suspension=suspension,
-        source_suspension=_find_suspended_source(spec, owner.namespace, objects),
+        source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
         no_cascade=suspension,
         runs_install_hooks=install.get("disableHooks") is not True,
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
@@ -101,20 +101,20 @@ def read_helm_release_rules(
         reinstalls_for=identity,
         needs_new_chart_version=is_from_git and chart.get("reconcileStrategy") != "Revision",
     )
-    namespace = spec.get("targetNamespace") or owner.namespace
+    namespace = spec.get("targetNamespace") or deployer.namespace
     return ReleaseObjects(
         deployer_rules,
-        name=f"{namespace}/{read_release_name(owner, spec)}",
-        owner=owner.title,
-        storage_namespace=str(spec.get("storageNamespace") or owner.namespace),
+        name=f"{namespace}/{read_release_name(deployer, spec)}",
+        deployer=deployer.title,
+        storage_namespace=str(spec.get("storageNamespace") or deployer.namespace),
     )
 
 
-def read_release_name(owner: RenderedObject, spec: Spec) -> str:
+def read_release_name(deployer: RenderedObject, spec: Spec) -> str:
     """Return the name of a HelmRelease's release, shortened as helm-controller does."""
     namespace = spec.get("targetNamespace")
     name = str(
-        spec.get("releaseName") or (f"{namespace}-{owner.name}" if namespace else owner.name)
+        spec.get("releaseName") or (f"{namespace}-{deployer.name}" if namespace else deployer.name)
     )
     if len(name) > _MAX_RELEASE_NAME:
         return f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"

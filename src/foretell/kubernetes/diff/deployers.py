@@ -1,4 +1,4 @@
-"""Find the owners of the compared objects, and put the predicted effects into the changes."""
+"""Find the deployers of the compared objects, and put the predicted effects into the changes."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,12 +10,12 @@ from foretell.kubernetes.diff.changes import Differ, ObjectDiff
 from foretell.kubernetes.diff.effects import (
     Claim,
     DeletedScope,
+    DeployerChange,
     ObjectCase,
-    OwnerChange,
     Prediction,
     decide_effect,
     find_scope,
-    pair_owners,
+    pair_deployers,
     respects_ignored_fields,
 )
 from foretell.kubernetes.diff.identity import (
@@ -44,15 +44,15 @@ from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
 
-_UNKNOWN_OWNER = OwnerChange(*[ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))] * 2)
+_UNKNOWN_DEPLOYER = DeployerChange(*[ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))] * 2)
 _ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
 
 
-class Owners:
-    """The owners of both sides of a comparison.
+class Deployers:
+    """The deployers of both sides of a comparison.
 
     Remove `entering` from the current side and `leaving` from the proposed side, and then pass the
-    owners to `compare`. `scopes` are the Namespaces and CRDs that other comparisons delete.
+    deployers to `compare`. `scopes` are the Namespaces and CRDs that other comparisons delete.
     """
 
     def __init__(
@@ -62,14 +62,15 @@ class Owners:
         scopes: Collection[DeletedScope] = (),
         jq_filters: JqFilters | None = None,
     ) -> None:
-        self.changes = pair_owners(current, proposed)
+        self.changes = pair_deployers(current, proposed)
         self._scopes, self._jq_filters = scopes, jq_filters or {}
         self._moves = {
-            owner: find_moves(owner.current, owner.proposed)
-            for owner in self.changes
-            if owner.current and owner.proposed
-            if owner.current.deployer_rules.runs_helm and owner.proposed.deployer_rules.runs_helm
-            if not (owner.is_install and owner.proposed.deployer_rules.reinstalls_for)
+            deployer: find_moves(deployer.current, deployer.proposed)
+            for deployer in self.changes
+            if deployer.current and deployer.proposed
+            if deployer.current.deployer_rules.runs_helm
+            and deployer.proposed.deployer_rules.runs_helm
+            if not (deployer.is_install and deployer.proposed.deployer_rules.reinstalls_for)
         }
         moves = self._moves.values()
         self.entering = {key for item in moves for key in item.entering_release}
@@ -82,20 +83,20 @@ class Owners:
     @property
     def changes_a_release(self) -> bool:
         """Whether a Helm release is renamed, gets earlier edits, or takes over an object."""
-        current = [owner.current for owner in self.changes if owner.current]
-        proposed = [owner.proposed for owner in self.changes if owner.proposed]
+        current = [deployer.current for deployer in self.changes if deployer.current]
+        proposed = [deployer.proposed for deployer in self.changes if deployer.proposed]
         has_changed = any(x.renamed_part or x.releases_earlier_edits for x in self.changes)
         return has_changed or any(find_release_moves(current, proposed))
 
     def list_diagnostics(self) -> list[Diagnostic]:
-        """Return a diagnostic for each owner that applies more than this change."""
-        resumed = (owner.latest.owner for owner in self.changes if owner.is_resumed)
+        """Return a diagnostic for each deployer that applies more than this change."""
+        resumed = (deployer.latest.deployer for deployer in self.changes if deployer.is_resumed)
         return [Diagnostic(Reason.RESUMED, _describe_resumption(title), title) for title in resumed]
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides
     ) -> tuple[list[ObjectDiff], list[str]]:
-        """Return the diffs with the effect on each object, and warnings about the owners."""
+        """Return the diffs with the effect on each object, and warnings about the deployers."""
         old = _Claims({item: item.current for item in self.changes}, sides.old_identities)
         new = _Claims({item: item.proposed for item in self.changes}, sides.new_identities)
         # CRDs are large, so parse them again only if their folder can matter.
@@ -107,13 +108,13 @@ class Owners:
         for claims in (old, new) if crds else ():
             claims.read_crds(crds)
         objects = [self._make_object(diff, sides, old, new) for diff in diffs]
-        synced = {owner for item in objects for owner in item.list_synced_owners()}
-        synced.update(owner for owner in self.changes if owner.latest.has_other_changes)
+        synced = {deployer for item in objects for deployer in item.list_synced_deployers()}
+        synced.update(deployer for deployer in self.changes if deployer.latest.has_other_changes)
         scopes = list(self._scopes)
 
         def decide(item: _OwnedObject) -> Prediction:
             scope = find_scope(scopes, item.diff.identity)
-            is_synced = any(claim.owner in synced for claim in item.case.new_claims)
+            is_synced = any(claim.deployer in synced for claim in item.case.new_claims)
             return decide_effect(replace(item.case, scope=scope, is_synced=is_synced))
 
         for item in objects if self.changes else ():
@@ -123,12 +124,12 @@ class Owners:
         predictions = [(item, decide(item)) for item in objects]
         diffs = [item.apply(prediction, differ, sides) for item, prediction in predictions]
         warnings = [
-            *(text for owner in self.changes for text in _describe_owner(owner)),
+            *(text for deployer in self.changes for text in _describe_deployer(deployer)),
             *(
                 text
-                for owner, moves in self._moves.items()
-                if not owner.suspension
-                for text in moves.make_warnings(owner.latest.deployer_rules)
+                for deployer, moves in self._moves.items()
+                if not deployer.suspension
+                for text in moves.make_warnings(deployer.latest.deployer_rules)
             ),
             *_describe_objects(predictions, diffs),
         ]
@@ -152,7 +153,7 @@ class Owners:
         )
         if not (change and is_changed and before and after):
             return _OwnedObject(diff, case)
-        deployer_rules = case.new_claims[-1].owner.latest.deployer_rules
+        deployer_rules = case.new_claims[-1].deployer.latest.deployer_rules
         compared = remove_ignored_fields(diff.unmasked, deployer_rules, self._jq_filters)
         ignored, immutable = list[FieldPath](), change.immutable_fields
         if compared is not diff.unmasked:
@@ -171,7 +172,7 @@ class Owners:
 
 
 def remove_ignored_fields(pair: Pair, deployer_rules: DeployerRules, jq_filters: JqFilters) -> Pair:
-    """Return the pair without the differences that the owner ignores, or else the same pair."""
+    """Return the pair without the differences that the deployer ignores, or else the same pair."""
     rules = tuple(list_ignore_rules(deployer_rules, pair.after, jq_filters)) if pair.after else ()
     filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, rules)
     if not filtered.has_ignored_changes:
@@ -181,7 +182,9 @@ def remove_ignored_fields(pair: Pair, deployer_rules: DeployerRules, jq_filters:
 
 def _may_move(diff: ObjectDiff, old: "_Claims", new: "_Claims") -> bool:
     claims = old.find(diff.identity)
-    is_replaced = any(claim.owner.is_deleted or claim.owner.is_reinstalled for claim in claims)
+    is_replaced = any(
+        claim.deployer.is_deleted or claim.deployer.is_reinstalled for claim in claims
+    )
     return is_replaced or claims != new.find(diff.identity)
 
 
@@ -194,39 +197,43 @@ def _to_key(identity: Identity) -> ObjectKey:
 
 
 class _Claims:
-    """Finds the owners of an object on one side.
+    """Finds the deployers of an object on one side.
 
     `identities` maps the identity of each compared object to the one that it was rendered with.
     """
 
     def __init__(
         self,
-        releases: Mapping[OwnerChange, ReleaseObjects | None],
+        releases: Mapping[DeployerChange, ReleaseObjects | None],
         identities: Mapping[Identity, Identity],
     ) -> None:
-        self._releases = {owner: release for owner, release in releases.items() if release}
+        self._releases = {deployer: release for deployer, release in releases.items() if release}
         self._identities = identities
-        self._unmanaged_crds: dict[OwnerChange, set[ObjectKey]] = {}
-        self._default = [*self._releases] if len(self._releases) == 1 else [_UNKNOWN_OWNER]
-        self._owners = defaultdict[Identity, list[OwnerChange]](list)
+        self._unmanaged_crds: dict[DeployerChange, set[ObjectKey]] = {}
+        self._default = [*self._releases] if len(self._releases) == 1 else [_UNKNOWN_DEPLOYER]
+        self._deployers = defaultdict[Identity, list[DeployerChange]](list)
         if len(self._releases) > 1:
-            for owner in sorted(self._releases, key=lambda owner: bool(owner.latest.owner)):
-                for identity in _list_members(self._releases[owner]):
-                    self._owners[identity].append(owner)
+            for deployer in sorted(
+                self._releases, key=lambda deployer: bool(deployer.latest.deployer)
+            ):
+                for identity in _list_members(self._releases[deployer]):
+                    self._deployers[identity].append(deployer)
 
     def read_crds(self, keys: Collection[ObjectKey]) -> None:
         """Find out which of these CRDs come from a chart's `crds/` folder."""
-        for owner, release in self._releases.items():
+        for deployer, release in self._releases.items():
             if release.deployer_rules.runs_helm:
-                self._unmanaged_crds[owner] = find_unmanaged_crds(release, keys)
+                self._unmanaged_crds[deployer] = find_unmanaged_crds(release, keys)
 
     def find(self, identity: Identity) -> list[Claim]:
         rendered = self._identities.get(identity, identity)
         # A cluster-scoped object gets a namespace if the other side sets one by mistake.
-        owners = self._owners.get(rendered) or self._owners.get(rendered._replace(namespace=""))
+        deployers = self._deployers.get(rendered) or self._deployers.get(
+            rendered._replace(namespace="")
+        )
         return [
-            Claim(owner, _to_key(identity) in self._unmanaged_crds.get(owner, ()))
-            for owner in owners or self._default
+            Claim(deployer, _to_key(identity) in self._unmanaged_crds.get(deployer, ()))
+            for deployer in deployers or self._default
         ]
 
 
@@ -246,10 +253,12 @@ class _OwnedObject:
     ignored: Sequence[FieldPath] = ()
     immutable_fields: tuple[str, ...] = ()
 
-    def list_synced_owners(self) -> set[OwnerChange]:
-        """Return the owners that this object puts out of sync."""
+    def list_synced_deployers(self) -> set[DeployerChange]:
+        """Return the deployers that this object puts out of sync."""
         case = self.case
-        old, new = ({claim.owner for claim in side} for side in (case.old_claims, case.new_claims))
+        old, new = (
+            {claim.deployer for claim in side} for side in (case.old_claims, case.new_claims)
+        )
         manifests = filter(None, (case.before, case.after))
         if case.is_ignored or all(map(read_hook_phases, manifests)):
             return set()
@@ -268,7 +277,7 @@ class _OwnedObject:
             is_kept=effect is Effect.KEPT,
             is_applied=effect is not Effect.NOT_APPLIED,
             reason=mask(prediction.reason),
-            owner=mask(claims[-1].owner.latest.owner),
+            deployer=mask(claims[-1].deployer.latest.deployer),
         )
         if self.ignored and effect is Effect.UPDATED:
             paths = join_names([mask(format_path(path)) for path in self.ignored])
@@ -285,23 +294,23 @@ class _OwnedObject:
         return replace(change, notes=notes, fields=fields, immutable_fields=self.immutable_fields)
 
 
-def _describe_owner(owner: OwnerChange) -> Iterator[str]:
-    """Yield warnings about the owner's own change. They don't need its objects."""
-    if not (owner.current and owner.proposed):
+def _describe_deployer(deployer: DeployerChange) -> Iterator[str]:
+    """Yield warnings about the deployer's own change. They don't need its objects."""
+    if not (deployer.current and deployer.proposed):
         return
-    before, after, title = owner.current, owner.proposed, owner.proposed.owner
-    if owner.renamed_part:
-        yield _describe_new_identity(before, after, owner.renamed_part)
+    before, after, title = deployer.current, deployer.proposed, deployer.proposed.deployer
+    if deployer.renamed_part:
+        yield _describe_new_identity(before, after, deployer.renamed_part)
     if after.is_recreated and not before.deployer_rules.no_cascade:
-        yield f"{title} is {owner.deletion}, which also deletes the objects that it deploys"
-    if owner.releases_earlier_edits:
+        yield f"{title} is {deployer.deletion}, which also deletes the objects that it deploys"
+    if deployer.releases_earlier_edits:
         yield (
             f"{title} gets a new version of its chart, which also releases all earlier edits of "
             f"the chart since {before.chart.version}. This plan doesn't show those"
         )
-    if owner.is_resumed:
+    if deployer.is_resumed:
         yield _describe_resumption(title)
-    elif after.deployer_rules.suspension and not owner.suspension:
+    elif after.deployer_rules.suspension and not deployer.suspension:
         yield f"{title} may apply this change before it's suspended: suspend it first"
     is_argo = after.deployer_rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
     if is_argo and before.deployer_rules.no_prune and not after.deployer_rules.no_prune:
@@ -329,12 +338,12 @@ def _describe_new_identity(before: ReleaseObjects, after: ReleaseObjects, part: 
 def _describe_objects(
     predictions: Sequence[tuple[_OwnedObject, Prediction]], diffs: Sequence[ObjectDiff]
 ) -> Iterator[str]:
-    """Yield warnings about delays, and about objects that move or have several owners.
+    """Yield warnings about delays, and about objects that move or have several deployers.
 
-    A move that loses data and a second owner that is new are findings instead.
+    A move that loses data and a second deployer that is new are findings instead.
     """
-    losing_owners = {
-        prediction.old_owner
+    losing_deployers = {
+        prediction.old_deployer
         for (_, prediction), diff in zip(predictions, diffs, strict=True)
         if prediction.effect is Effect.RECREATED
         if diff.change and diff.change.impact is Impact.DATA_LOSS
@@ -343,12 +352,12 @@ def _describe_objects(
     for item, prediction in predictions:
         case = item.case
         old, new = (_list_titles(claims) for claims in (case.old_claims, case.new_claims))
-        is_moved = prediction.effect is Effect.RECREATED and prediction.old_owner is not None
-        if is_moved and prediction.old_owner not in losing_owners:
+        is_moved = prediction.effect is Effect.RECREATED and prediction.old_deployer is not None
+        if is_moved and prediction.old_deployer not in losing_deployers:
             text = (
-                f"{prediction.old_owner or 'the old owner'} can delete this before "
-                f"{join_names(new) or 'the new owner'} adopts it. Protect it from deletion in an "
-                "earlier commit"
+                f"{prediction.old_deployer or 'the old deployer'} can delete this before "
+                f"{join_names(new) or 'the new deployer'} adopts it. Protect it from deletion in "
+                "an earlier commit"
             )
             identities[text].append(item.diff.identity)
         is_hook = case.after is not None and read_hook_phases(case.after)
@@ -358,12 +367,14 @@ def _describe_objects(
             )
             identities[text].append(item.diff.identity)
         for claim in (case.new_claims or case.old_claims)[-1:]:
-            if prediction.reason and prediction.reason == claim.owner.delay:
-                yield f"the {claim.owner.latest.kind} applies its changes {prediction.reason}"
+            if prediction.reason and prediction.reason == claim.deployer.delay:
+                yield f"the {claim.deployer.latest.kind} applies its changes {prediction.reason}"
     for text, objects in identities.items():
         yield f"{summarize_titles(objects)}: {text}"
 
 
 def _list_titles(claims: Sequence[Claim]) -> list[str]:
-    """Return the named owners that keep the object up to date."""
-    return sorted({claim.owner.latest.owner for claim in claims if not claim.is_in_crds} - {""})
+    """Return the named deployers that keep the object up to date."""
+    return sorted(
+        {claim.deployer.latest.deployer for claim in claims if not claim.is_in_crds} - {""}
+    )

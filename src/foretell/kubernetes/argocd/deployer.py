@@ -1,4 +1,4 @@
-"""Read the rules by which Argo CD applies and deletes the objects of an owner.
+"""Read the rules by which Argo CD applies and deletes the objects of a deployer.
 
 Source: Argo CD's docs, "Automated Sync Policy", "App Deletion", "Diffing Customization" and
 "Controlling Resource Modification". A field of the wrong type counts as unset here.
@@ -26,12 +26,12 @@ def _list_finalizers(manifest: JsonMap) -> list[str]:
 
 
 def read_application_rules(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of an Application."""
-    manifest = owner.value
+    manifest = deployer.value
     deployer_rules = make_application_rules(get_map(manifest, "spec"), _list_finalizers(manifest))
-    return ReleaseObjects(deployer_rules, owner=owner.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.title)
 
 
 def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> DeployerRules:
@@ -54,10 +54,10 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
 
 
 def read_application_set_rules(
-    owner: RenderedObject, objects: Sequence[RenderedObject]
+    deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
     """Return the rules of an ApplicationSet, for a controller that has no `--policy` of its own."""
-    manifest = owner.value
+    manifest = deployer.value
     spec = get_map(manifest, "spec")
     policy = get_field(spec, "syncPolicy", "applicationsSync")
     reason = f"applicationsSync: {policy}"
@@ -74,7 +74,7 @@ def read_application_set_rules(
             for rule in get_maps(spec, "ignoreApplicationDifferences")
         ),
     )
-    return ReleaseObjects(deployer_rules, owner=owner.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.title)
 
 
 def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:

@@ -22,8 +22,8 @@ _SELECTOR_KEYS = frozenset({"labelSelector", "annotationSelector"})
 
 
 @dataclass(frozen=True, slots=True)
-class OwnerPatches:
-    """The `kinds` that an owner's patches select, and the outermost kustomization without them."""
+class DeployerPatches:
+    """The `kinds` that a deployer's patches select, and the top kustomization without them."""
 
     kinds: frozenset[str]
     unpatched: bytes = field(repr=False)
@@ -33,7 +33,7 @@ class OwnerPatches:
         return any(not item.value or item.value["kind"] in self.kinds for item in documents)
 
 
-def find_owner_patches(folder: Folder, kustomization: bytes) -> OwnerPatches | None:
+def find_deployer_patches(folder: Folder, kustomization: bytes) -> DeployerPatches | None:
     """Return the patches at the end of a copied kustomization, unless kustomize may refuse one."""
     patches = folder.overrides.get("patches")
     if not (patches and isinstance(patches, list) and all(map(_is_simple, patches))):
@@ -44,7 +44,7 @@ def find_owner_patches(folder: Folder, kustomization: bytes) -> OwnerPatches | N
     if own := content.pop("patches")[: -len(patches)]:
         content["patches"] = own
     kinds = frozenset(patch["target"]["kind"] for patch in patches)
-    return OwnerPatches(kinds, dump(content).encode())
+    return DeployerPatches(kinds, dump(content).encode())
 
 
 def without_inline_patches(folder: Folder) -> Folder:

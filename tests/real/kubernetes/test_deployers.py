@@ -1,4 +1,4 @@
-"""Follow a commit through nested owners, also to sources whose files don't change."""
+"""Follow a commit through nested deployers, also to sources whose files don't change."""
 
 import json
 import tarfile
@@ -145,7 +145,7 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {ROOT: flux("web", "other") + repository(suspend=True)},
         ["deleted"],
     ),
-    "one of two owners": (
+    "one of two deployers": (
         {**DATA, "more/a.yaml": CLAIM, ROOT: flux("a", "data") + application("b", "more")},
         {ROOT: application("b", "more")},
         ["recreated: its old owner Kustomization/default/a can delete it first"],
@@ -160,7 +160,7 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {"data/claim.yaml": "# nothing"},
         ["not-applied: nothing would be left, and allowEmpty is off"],
     ),
-    "namespace of another owner": (
+    "namespace of another deployer": (
         {**DATA, "other/ns.yaml": NAMESPACE, ROOT: flux("a", "data") + application("b", "other")},
         {"other/ns.yaml": None},
         ["deleted: its Namespace is deleted"],
