@@ -150,7 +150,7 @@ async def test_large_crds_cross_the_sandbox_only_to_be_parsed_and_compared(
     assert len(result.changes) == 1
     assert work.programs["helm template"] == 2 * walks
     assert work.large_steps["read release output"] == 2 * walks
-    assert not work.large_steps.keys() & {"read objects", "follow", "list topics"}
+    assert not work.large_steps.keys() & {"read objects", "follow", "list lookup keys"}
 
 
 async def test_an_edit_of_a_large_schema_is_shown(shop: Shop) -> None:

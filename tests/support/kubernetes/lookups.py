@@ -1,7 +1,7 @@
 """Verify that each check finds the same with its own lookups as with all objects.
 
-Each unchanged object stands for an application of its own, which a plan renders only if a topic of
-the change matches it.
+Each unchanged object stands for an application of its own, which a plan renders only if a lookup
+key of the change matches it.
 """
 
 import json
@@ -11,9 +11,9 @@ from pathlib import Path
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
+from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
-from foretell.kubernetes.findings.topics import list_topics
-from foretell.kubernetes.gitops.skipped import has_any_topic
+from foretell.kubernetes.gitops.skipped import has_any_lookup_key
 from foretell.kubernetes.inputs import Inputs, Vocabulary, _Checkout
 
 _NO_FILES = _Checkout(Path("/nonexistent"))
@@ -51,15 +51,17 @@ def _look_up(
     after: Sequence[KubeObject],
     unchanged: Sequence[KubeObject],
 ) -> list[KubeObject]:
-    """Return the objects that the check's topics lead to. Each may lead to more, as in a walk."""
+    """Return the objects that the check's lookup keys match. Each may add keys, as in a walk."""
     # The walk finds these for any changed Application.
     found = [item for item in unchanged if item["kind"] == "AppProject"]
     while True:
-        topics = list_topics([*before, *found], [*after, *found], validates=False, checks=[check])
+        lookup_keys = list_lookup_keys(
+            [*before, *found], [*after, *found], validates=False, checks=[check]
+        )
         more = []
         for item in unchanged:
             words = Vocabulary(Inputs(settings=json.dumps(item)), _NO_FILES)
-            if item not in found and has_any_topic(topics, words):
+            if item not in found and has_any_lookup_key(lookup_keys, words):
                 more.append(item)
         if not more:
             return found

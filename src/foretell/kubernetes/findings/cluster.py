@@ -81,8 +81,8 @@ class ClusterInput:
     `lacks_neighbors`.
 
     `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_deployers` has the
-    titles of the Flux and Argo CD objects whose objects are known, as far as they share a topic
-    with the change. `argo_objects` are the proposed Applications and projects, which can be in
+    titles of the Flux and Argo CD objects whose objects are known, as far as they share a lookup
+    key with the change. `argo_objects` are the proposed Applications and projects, which can be in
     another cluster. `catalog_crds` stand in for missing CRDs, and may describe another version.
     """
 

@@ -30,7 +30,7 @@ from foretell.kubernetes.findings.pods import POD_PATHS, list_containers, list_s
 from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
-from foretell.kubernetes.findings.surroundings import Topic, find_definition, list_surroundings
+from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
 from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, QUOTA, SERVICE
 from foretell.text.nested import (
     FieldPath,
@@ -70,8 +70,8 @@ class ObjectUpdate:
         return [path for path in paths if not _is_version_field(path)]
 
     @cached_property
-    def surroundings(self) -> list[Topic]:
-        """The topics of all objects that either version may affect, or depend on."""
+    def surroundings(self) -> list[LookupKey]:
+        """The lookup keys of all objects that either version may affect, or depend on."""
         return list(list_surroundings([self.old, self.new], self.known))
 
     def changes(self, read: Callable[[ClusterObject], object]) -> bool:
@@ -79,7 +79,7 @@ class ObjectUpdate:
         return read(self.old) != read(self.new)
 
 
-Lookup = Callable[[ObjectUpdate], Iterable[Topic]]
+Lookup = Callable[[ObjectUpdate], Iterable[LookupKey]]
 
 
 def _is_version_field(path: FieldPath) -> bool:
@@ -152,7 +152,7 @@ def _size(workload: ClusterObject) -> object:
 # Lookups that need less than all surroundings
 
 
-def _look_up_links(update: ObjectUpdate) -> Iterable[Topic]:
+def _look_up_links(update: ObjectUpdate) -> Iterable[LookupKey]:
     """Workloads, deployers and CRDs change often, so only their references count."""
     if update.kind not in LINKING_KINDS:
         return ()
@@ -161,7 +161,7 @@ def _look_up_links(update: ObjectUpdate) -> Iterable[Topic]:
     return update.surroundings if update.edited_fields else ()
 
 
-def _look_up_config_users(update: ObjectUpdate) -> Iterator[Topic]:
+def _look_up_config_users(update: ObjectUpdate) -> Iterator[LookupKey]:
     """New values in a ConfigMap or a Secret matter only to the objects that read it."""
     if update.kind not in CONFIG_KINDS or not update.edited_fields:
         return
@@ -172,45 +172,45 @@ def _look_up_config_users(update: ObjectUpdate) -> Iterator[Topic]:
         return
 
     address = update.new.address
-    yield Topic((address.name,), address.namespace)
+    yield LookupKey((address.name,), address.namespace)
     links = (link for item in update.known.objects.values() for link in list_links(item))
     if not any(link.target == address for link in links):
-        yield Topic(namespace=address.namespace)  # a chart may compute the name that it reads
+        yield LookupKey(namespace=address.namespace)  # a chart may compute the name that it reads
 
 
-def _look_up_claims(update: ObjectUpdate) -> Iterator[Topic]:
+def _look_up_claims(update: ObjectUpdate) -> Iterator[LookupKey]:
     for link in list_links(update.new) if update.kind in POD_PATHS else ():
         if link.target.kind == CLAIM[1] and not update.known.find(link.target):
             yield find_definition(link.target)
 
 
-def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[Topic]:
+def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[LookupKey]:
     """Replicas and resources matter to autoscalers, disruption budgets and quotas."""
     if update.kind not in POD_PATHS or not update.changes(_size):
         return
 
     namespace = update.new.address.namespace
-    yield Topic(("scaleTargetRef", update.new.identity.name), namespace)
+    yield LookupKey(("scaleTargetRef", update.new.identity.name), namespace)
     for _, kind in (BUDGET, *POD_GUARDS):
-        yield Topic(namespace=namespace, kind=kind)
+        yield LookupKey(namespace=namespace, kind=kind)
 
     # A quota adds up all workloads, and a budget those that it selects.
     for item in update.known.list_kind(QUOTA, BUDGET):
         if item.address.namespace == namespace:
             labels = find_strings(get_field(item.value, "spec", "selector", "matchLabels"))
-            yield Topic(tuple(labels), namespace)
+            yield LookupKey(tuple(labels), namespace)
 
 
-def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[Topic]:
+def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[LookupKey]:
     """A selector may name a version that changes, as that of a blue-green Service does."""
     for key in _VERSION_LABELS:
         versions = [side.selectable_labels.get(key) for side in (update.old, update.new)]
         if versions[0] != versions[1]:
             for version in find_strings(versions):
-                yield Topic(("selector", key, version), update.new.address.namespace)
+                yield LookupKey(("selector", key, version), update.new.address.namespace)
 
 
-def _look_up_role_holders(update: ObjectUpdate) -> Iterable[Topic]:
+def _look_up_role_holders(update: ObjectUpdate) -> Iterable[LookupKey]:
     """A role that only gains permissions can't break a workload."""
     if update.kind not in ((_RBAC_GROUP, "Role"), (_RBAC_GROUP, "ClusterRole")):
         return ()
@@ -218,32 +218,32 @@ def _look_up_role_holders(update: ObjectUpdate) -> Iterable[Topic]:
     return update.surroundings if loses_grants else ()
 
 
-def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[Topic]:
+def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[LookupKey]:
     """A repository's Secret, or a global project, can add a URL to a project."""
     if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
-        yield Topic(("argocd.argoproj.io/secret-type", "repository", "project"))
-        yield Topic(("globalProjects",))
+        yield LookupKey(("argocd.argoproj.io/secret-type", "repository", "project"))
+        yield LookupKey(("globalProjects",))
 
 
-def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[Topic]:
+def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[LookupKey]:
     if update.kind != CRD or not update.edited_fields:
         return ()
-    return map(Topic, read_crd_scopes([update.old.value, update.new.value]))
+    return map(LookupKey, read_crd_scopes([update.old.value, update.new.value]))
 
 
 def list_alternatives(
     old: ClusterObject | None, new: ClusterObject, known: ClusterState
-) -> Iterator[Topic]:
-    """Yield the topics of the objects that a new reference to an unknown one may have meant."""
+) -> Iterator[LookupKey]:
+    """Yield lookup keys for the objects that a new, unresolved reference may have meant."""
     targets = {link.target for link in list_links(new)}
     targets -= {link.target for link in (list_links(old) if old else ())}
     for kind, namespace, name in (target for target in targets if not known.find(target)):
         if kind not in LOCAL_KINDS | PROVIDED_KINDS:
             words = kind, _DEFINING_WORDS.get(kind, "")
-            yield Topic(words, namespace)
-            yield Topic((*words, name))
+            yield LookupKey(words, namespace)
+            yield LookupKey((*words, name))
     if list_middlewares(new) and list_middlewares(new) != (old and list_middlewares(old)):
-        yield Topic(kind="Middleware")
+        yield LookupKey(kind="Middleware")
 
 
 # What the checks declare

@@ -2,7 +2,7 @@
 
 Objects affect each other within a namespace, through a reference, or by claiming something that
 only one can have, such as a host name. These are an object's *surroundings*. Each is described by a
-*topic*: the words that another source must contain to be worth rendering.
+*lookup key*: the words that another source must contain to be worth rendering.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -21,8 +21,8 @@ _NAMESPACE_FIELDS = frozenset({"namespace", "namespaces", "matchNames"})
 _EXCLUSIVE_FIELDS = frozenset({"host", "nodePort", "healthCheckNodePort", "clusterIP"})
 
 
-class Topic(NamedTuple):
-    """What another source must have to matter. An empty topic matches every source.
+class LookupKey(NamedTuple):
+    """What another source must have to matter. An empty lookup key matches every source.
 
     Its files or settings have all of the `names`, it may deploy into the `namespace`, and it may
     define an object of the `kind`.
@@ -38,18 +38,20 @@ class Topic(NamedTuple):
         return bool(self.names or self.kind)
 
 
-def find_definition(address: Address) -> Topic:
-    """Return the topic of the source that defines an object."""
-    return Topic((address.kind, address.name), address.namespace)
+def find_definition(address: Address) -> LookupKey:
+    """Return the lookup key of the source that defines an object."""
+    return LookupKey((address.kind, address.name), address.namespace)
 
 
-def find_namespace(name: str) -> Topic:
-    """Return the topic of the source that defines a Namespace."""
-    return Topic((name,), kind=NAMESPACE[1])
+def find_namespace(name: str) -> LookupKey:
+    """Return the lookup key of the source that defines a Namespace."""
+    return LookupKey((name,), kind=NAMESPACE[1])
 
 
-def list_surroundings(versions: Sequence[ClusterObject], known: ClusterState) -> Iterator[Topic]:
-    """Yield the topics of all that the versions of an object may affect, or depend on."""
+def list_surroundings(
+    versions: Sequence[ClusterObject], known: ClusterState
+) -> Iterator[LookupKey]:
+    """Yield the lookup keys of all that the versions of an object may affect, or depend on."""
     for item in versions:
         yield from _list_own_surroundings(item)
     # A binding of a ClusterRole leads on to the namespaces of its subjects.
@@ -59,35 +61,35 @@ def list_surroundings(versions: Sequence[ClusterObject], known: ClusterState) ->
             yield from _list_own_surroundings(other)
 
 
-def _list_own_surroundings(item: ClusterObject) -> Iterator[Topic]:
+def _list_own_surroundings(item: ClusterObject) -> Iterator[LookupKey]:
     _, namespace, name = item.address
     if namespace:
-        yield Topic(namespace=namespace)
+        yield LookupKey(namespace=namespace)
         yield find_namespace(namespace)
-    yield Topic((namespace, name))  # a reference from another namespace
+    yield LookupKey((namespace, name))  # a reference from another namespace
     yield from (find_definition(link.target) for link in list_links(item))
     if item.pod:
-        yield Topic(("subjects", namespace, find_account(item).name))
-    yield from map(Topic, read_crd_scopes([item.value]))
-    yield from _list_selecting_topics(item)
+        yield LookupKey(("subjects", namespace, find_account(item).name))
+    yield from map(LookupKey, read_crd_scopes([item.value]))
+    yield from _list_selecting_lookup_keys(item)
     if not is_deployer(item):
-        yield from (Topic(namespace=value) for value in _list_values(item, _NAMESPACE_FIELDS))
-        yield from (Topic((value,)) for value in _list_values(item, _EXCLUSIVE_FIELDS))
+        yield from (LookupKey(namespace=value) for value in _list_values(item, _NAMESPACE_FIELDS))
+        yield from (LookupKey((value,)) for value in _list_values(item, _EXCLUSIVE_FIELDS))
 
 
-def _list_selecting_topics(item: ClusterObject) -> Iterator[Topic]:
-    """Yield the topics of the objects that relate to this one without naming it."""
+def _list_selecting_lookup_keys(item: ClusterObject) -> Iterator[LookupKey]:
+    """Yield the lookup keys of the objects that relate to this one without naming it."""
     kind = item.identity.group_kind
     if mark := DEFAULT_MARKS.get(kind):
-        yield Topic((item.identity.kind, str(mark[-1])))
+        yield LookupKey((item.identity.kind, str(mark[-1])))
     if kind == NAMESPACE:  # a Gateway or a NetworkPolicy may select it
-        yield Topic(("allowedRoutes", "Selector"))
+        yield LookupKey(("allowedRoutes", "Selector"))
         for key, value in item.selectable_labels.items():
-            yield Topic(("namespaceSelector", str(key), str(value)))
+            yield LookupKey(("namespaceSelector", str(key), str(value)))
     elif item.identity.kind == "Gateway" and "Selector" in find_strings(item.value):
-        yield Topic(("labels",), kind=NAMESPACE[1])
+        yield LookupKey(("labels",), kind=NAMESPACE[1])
     elif kind == PROJECT:
-        yield Topic(("project", item.identity.name))
+        yield LookupKey(("project", item.identity.name))
 
 
 def _list_values(item: ClusterObject, fields: frozenset[str]) -> Iterable[str]:

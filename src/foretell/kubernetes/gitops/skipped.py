@@ -12,7 +12,7 @@ from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
-from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Vocabulary, read_input
@@ -95,9 +95,9 @@ def has_admission_policies(source: Vocabulary) -> bool:
     return is_mentioned and source.has_match(_ADMISSION_POLICY)
 
 
-def has_any_topic(topics: Iterable[Topic], source: Vocabulary) -> bool:
-    """Return whether the source may have an object that one of the topics asks for."""
-    for names, namespace, kind in topics:
+def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: Vocabulary) -> bool:
+    """Return whether the source may have an object that one of the lookup keys asks for."""
+    for names, namespace, kind in lookup_keys:
         if not source.mentions(*names, namespace, kind):
             continue
         is_in_namespace = (

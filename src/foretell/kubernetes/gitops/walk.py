@@ -15,9 +15,9 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
 from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
-from foretell.kubernetes.findings.surroundings import Topic
-from foretell.kubernetes.findings.topics import list_groups_without_crd, list_topics
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
@@ -44,7 +44,7 @@ from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.side import COMPLETE, LACKS_REFERENCES, UNREADABLE, Node, WalkedSide
 from foretell.kubernetes.gitops.skipped import (
     has_admission_policies,
-    has_any_topic,
+    has_any_lookup_key,
     list_values,
     may_define_clusters,
     may_deploy_files,
@@ -75,8 +75,8 @@ _MAX_WALKS = 6
 _WALKS_AGAIN = "again, with the CRDs, clusters or variables that other sources have shown"
 MAX_REMOTE_NEIGHBORS = 10
 """How many sources with a remote chart a cluster's checks can have rendered, without `--all`."""
-_PROJECT_TOPIC = Topic(("AppProject",))
-_CRD_TOPIC = Topic(("CustomResourceDefinition", "openAPIV3Schema"))
+_PROJECT_LOOKUP_KEY = LookupKey(("AppProject",))
+_CRD_LOOKUP_KEY = LookupKey(("CustomResourceDefinition", "openAPIV3Schema"))
 _OPERATOR_WORDS = ("operator", "controller", "installCRDs")
 _UNSETTLED = RenderProblem(
     "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
@@ -452,15 +452,19 @@ class _Walk:
         await self._find_referring_deployers(changed)
         deleted_scopes = {}
         for cluster, scopes in cascade.deleted_scopes.items():
-            deleted_scopes[cluster] = [Topic(scope.kind or (scope.namespace,)) for scope in scopes]
-        await self._search_clusters(has_any_topic, deleted_scopes, _Need.DELETED_SCOPE)
+            deleted_scopes[cluster] = [
+                LookupKey(scope.kind or (scope.namespace,)) for scope in scopes
+            ]
+        await self._search_clusters(has_any_lookup_key, deleted_scopes, _Need.DELETED_SCOPE)
 
         # Checks, charts and rules also read objects that stay the same.
         if _may_need_project(before, changed):
-            defines_project = partial(has_any_topic, [_PROJECT_TOPIC])
+            defines_project = partial(has_any_lookup_key, [_PROJECT_LOOKUP_KEY])
             await self._search(defines_project, self._entries, _Need.PROJECT)
         if any(map(asks_for_apis, pairs.renders)):
-            await self._search(partial(has_any_topic, [_CRD_TOPIC]), self._entries, _Need.APIS)
+            await self._search(
+                partial(has_any_lookup_key, [_CRD_LOOKUP_KEY]), self._entries, _Need.APIS
+            )
         if self._context.needs_all_objects:
             rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
             keys = (entry.key for entry in self._entries if _find_row(entry) in rows)
@@ -496,20 +500,22 @@ class _Walk:
     async def _find_neighbors(
         self, cluster: str, before: Sequence[KubeObject], after: Sequence[KubeObject]
     ) -> None:
-        """Select the sources of a cluster that share a topic with its change.
+        """Select the sources of a cluster that share a lookup key with its change.
 
         Remote charts are slow, so their number is limited. They wait until all other neighbors are
         rendered, because those may lead to charts that matter more.
         """
         validates = bool(self._finder and self._finder.validates)
-        topics = await self._isolation.run(list_topics, before, after, validates=validates)
+        lookup_keys = await self._isolation.run(
+            list_lookup_keys, before, after, validates=validates
+        )
         entries = [entry for entry in self._entries if entry.source.cluster == cluster]
-        specific = [topic for topic in topics if topic.is_specific]
-        general = [topic for topic in topics if not topic.is_specific]
+        specific = [lookup_key for lookup_key in lookup_keys if lookup_key.is_specific]
+        general = [lookup_key for lookup_key in lookup_keys if not lookup_key.is_specific]
         neighbors: dict[str, _Need] = {}
         for wanted, need in ((specific, _Need.RELATED), (general, _Need.SAME_NAMESPACE)):
             if wanted:
-                for key in await self._select(partial(has_any_topic, wanted), entries):
+                for key in await self._select(partial(has_any_lookup_key, wanted), entries):
                     neighbors.setdefault(key, need)
         remote = {entry.key for entry in entries if entry.inputs.has_remote_charts}
         if local := {key: need for key, need in neighbors.items() if key not in remote}:

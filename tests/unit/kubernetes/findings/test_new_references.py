@@ -5,9 +5,9 @@ import pytest
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
-from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.findings.topics import list_topics
 from tests.support.kubernetes.findings import compare_row, find, make, summarize, workload
 from tests.support.kubernetes.references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 
@@ -61,7 +61,9 @@ def test_new_dependency(has_render_problems: bool, expected: list[str]) -> None:
 
 def test_a_namesake_in_another_namespace_is_rendered_and_named() -> None:
     before, after = [flux("shop")], [flux("shop", "queue")]
-    assert Topic(("Kustomization", "", "queue")) in list_topics(before, after, validates=False)
+    assert LookupKey(("Kustomization", "", "queue")) in list_lookup_keys(
+        before, after, validates=False
+    )
     (finding,) = find(before, after, neighbors=[make(FLUX, "queue", {"namespace": "infra"})])
     assert finding.message.endswith("They have Kustomization/infra/queue")
 

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.references import is_typo
-from foretell.kubernetes.findings.surroundings import Topic
-from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.findings.surroundings import LookupKey
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import find, make, service, summarize, workload
 from tests.support.kubernetes.references import RBAC, binding, ingress, mounter, reader
@@ -203,6 +203,6 @@ def test_newline_finding_has_no_value() -> None:
 
 
 def test_new_class_renders_the_sources_with_other_defaults() -> None:
-    assert Topic(("PriorityClass", "globalDefault")) in list_topics(
+    assert LookupKey(("PriorityClass", "globalDefault")) in list_lookup_keys(
         [], [priority("a")], validates=False
     )

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.surroundings import Topic
-from foretell.kubernetes.findings.topics import list_topics
+from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.text.nested import FieldPath, replace_at
 from tests.support.kubernetes.findings import find, make, service, summarize, workload
 
@@ -305,4 +305,6 @@ def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
 )
 def test_a_change_of_images_alone_has_no_neighbors(after: KubeObject, has_neighbors: bool) -> None:
     sides = ([item | {"metadata": {"name": "api", "namespace": "app"}}] for item in (API, after))
-    assert (Topic(namespace="app") in list_topics(*sides, validates=False)) == has_neighbors
+    assert (
+        LookupKey(namespace="app") in list_lookup_keys(*sides, validates=False)
+    ) == has_neighbors

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
-from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.errors import FieldProblem
 from foretell.kubernetes.findings.validation.harmless import enforces_pod_security
 from foretell.kubernetes.findings.validation.trial import POD_GUARDS, POLICIES, POLICY, POLICY_GROUP
@@ -33,15 +33,15 @@ _LACKS_RESOURCES = re.compile(r"must specify|usage per")
 _COMMONLY_ADDED_FIELDS = ("securityContext", "resources", "labels", "annotations")
 
 
-def list_mutation_topics(item: ClusterObject, known: ClusterState) -> Iterator[Topic]:
-    """Yield the topics of mutating policies, if a known rule could refuse the object."""
+def list_mutation_lookup_keys(item: ClusterObject, known: ClusterState) -> Iterator[LookupKey]:
+    """Yield the lookup keys of mutating policies, if a known rule could refuse the object."""
     namespace = item.identity.namespace
     has_guard = any(guard.identity.namespace == namespace for guard in known.list_kind(*POD_GUARDS))
     restricts_pods = has_guard or enforces_pod_security(known, namespace)
 
     if known.list_kind(*POLICIES) or (item.pod and restricts_pods):
-        yield Topic(("kyverno.io", "mutate"))
-        yield from (Topic(kind) for kind in _OTHER_KINDS)
+        yield LookupKey(("kyverno.io", "mutate"))
+        yield from (LookupKey(kind) for kind in _OTHER_KINDS)
 
 
 def find_mutating_policy(

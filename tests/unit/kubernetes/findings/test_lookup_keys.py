@@ -10,10 +10,10 @@ import pytest
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings import lookups
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
-from foretell.kubernetes.findings.surroundings import Topic
+from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
+from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import CheckEntry
-from foretell.kubernetes.findings.topics import list_topics
-from foretell.kubernetes.gitops.skipped import has_any_topic
+from foretell.kubernetes.gitops.skipped import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.model.finding import Check, Severity
 from foretell.system.reads import Changes
@@ -24,7 +24,7 @@ from tests.support.kubernetes.lookups import list_unreliable_checks
 
 POD = ("spec", "template")
 CONTAINER = (*POD, "spec", "containers", 0)
-NAMESPACE = Topic(namespace="shop")
+NAMESPACE = LookupKey(namespace="shop")
 API = workload(
     replicas=1, container={"env": [], "livenessProbe": {}, "resources": {}, "envFrom": []}
 )
@@ -38,11 +38,13 @@ def in_shop(item: KubeObject) -> KubeObject:
     return item | {"metadata": item["metadata"] | {"namespace": "shop"}}
 
 
-def find_topics(item: KubeObject, path: FieldPath, value: Any, *known: KubeObject) -> set[Topic]:
+def find_lookup_keys(
+    item: KubeObject, path: FieldPath, value: Any, *known: KubeObject
+) -> set[LookupKey]:
     edited = replace_at(item, {path: value})
     assert edited != item
     sides = ([*map(in_shop, (own, *known))] for own in (item, edited))
-    return list_topics(*sides, validates=False)
+    return list_lookup_keys(*sides, validates=False)
 
 
 @pytest.mark.parametrize(
@@ -58,7 +60,7 @@ def find_topics(item: KubeObject, path: FieldPath, value: Any, *known: KubeObjec
     ],
 )
 def test_these_edits_need_no_namespace(item: KubeObject, path: FieldPath, value: Any) -> None:
-    assert NAMESPACE not in find_topics(item, path, value)
+    assert NAMESPACE not in find_lookup_keys(item, path, value)
 
 
 @pytest.mark.parametrize(
@@ -72,29 +74,33 @@ def test_these_edits_need_no_namespace(item: KubeObject, path: FieldPath, value:
     ],
 )
 def test_these_edits_need_the_namespace(item: KubeObject, path: FieldPath, value: Any) -> None:
-    assert NAMESPACE in find_topics(item, path, value)
+    assert NAMESPACE in find_lookup_keys(item, path, value)
 
 
 def test_a_selector_with_the_old_version_is_found() -> None:
     item = service() | {"metadata": {"name": "api", "labels": {"app.kubernetes.io/version": "v1"}}}
-    topics = find_topics(item, ("metadata", "labels"), {"app.kubernetes.io/version": "v2"})
-    assert Topic(("selector", "app.kubernetes.io/version", "v1"), "shop") in topics
+    lookup_keys = find_lookup_keys(
+        item, ("metadata", "labels"), {"app.kubernetes.io/version": "v2"}
+    )
+    assert LookupKey(("selector", "app.kubernetes.io/version", "v1"), "shop") in lookup_keys
 
 
 def test_a_key_that_is_called_image_is_no_image() -> None:
-    assert NAMESPACE in find_topics(make("v1/ConfigMap", "a", data={"image": "a"}), ("data",), {})
+    assert NAMESPACE in find_lookup_keys(
+        make("v1/ConfigMap", "a", data={"image": "a"}), ("data",), {}
+    )
 
 
 def test_a_deletion_needs_the_namespace() -> None:
-    assert NAMESPACE in list_topics([in_shop(QUEUE)], [], validates=False)
+    assert NAMESPACE in list_lookup_keys([in_shop(QUEUE)], [], validates=False)
 
 
 def test_more_replicas_need_the_namespace_only_under_a_quota() -> None:
     quota = make("v1/ResourceQuota", "all", spec={"hard": {"pods": "3"}})
-    topics = find_topics(API, ("spec", "replicas"), 9)
-    assert Topic(namespace="shop", kind="ResourceQuota") in topics
-    assert NAMESPACE not in topics
-    assert NAMESPACE in find_topics(API, ("spec", "replicas"), 9, quota)
+    lookup_keys = find_lookup_keys(API, ("spec", "replicas"), 9)
+    assert LookupKey(namespace="shop", kind="ResourceQuota") in lookup_keys
+    assert NAMESPACE not in lookup_keys
+    assert NAMESPACE in find_lookup_keys(API, ("spec", "replicas"), 9, quota)
 
 
 @pytest.mark.parametrize(
@@ -121,7 +127,7 @@ async def test_a_neighbor_deploys_into_the_namespace(
     (tmp_path / "a.yaml").write_text(text)
     finder = InputFinder(Changes.from_files(tmp_path, tmp_path, ()), CopyingIsolation())
     sources = {"a": Inputs(frozenset({"a.yaml"}), settings=encode(settings))}
-    selected = await finder.select(tmp_path, sources, partial(has_any_topic, [NAMESPACE]))
+    selected = await finder.select(tmp_path, sources, partial(has_any_lookup_key, [NAMESPACE]))
     assert bool(selected) == is_neighbor
 
 

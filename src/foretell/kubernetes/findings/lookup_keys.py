@@ -1,6 +1,6 @@
-"""List the topics of a change, so that a plan can find the other objects that checks need.
+"""List the lookup keys of a change, so that a plan can find the other objects that checks need.
 
-A new or deleted object has its surroundings as topics. For an updated object, each check in
+A new or deleted object has its surroundings as lookup keys. For an updated object, each check in
 `table.py` declares its own lookups: see `lookups.py`.
 """
 
@@ -15,23 +15,23 @@ from foretell.kubernetes.findings.lookups import (
     list_alternatives,
 )
 from foretell.kubernetes.findings.operators import needs_crd
-from foretell.kubernetes.findings.surroundings import Topic, find_namespace, list_surroundings
+from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
-from foretell.kubernetes.findings.validation.mutations import list_mutation_topics
+from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
 from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, POLICIES, POLICY
 
-_POLICY_TOPIC = Topic((POLICY[1],))
+_POLICY_LOOKUP_KEY = LookupKey((POLICY[1],))
 
 
-def list_topics(
+def list_lookup_keys(
     current: Sequence[KubeObject],
     proposed: Sequence[KubeObject],
     *,
     validates: bool,
     checks: Sequence[CheckEntry] = CHECKS,
-) -> set[Topic]:
-    """Return the topics of the change between the known objects of one cluster.
+) -> set[LookupKey]:
+    """Return the lookup keys of the change between the known objects of one cluster.
 
     Args:
         validates: Whether an API server validates the change too.
@@ -42,7 +42,7 @@ def list_topics(
     if validates:
         lookups.update(ADMISSION)
 
-    topics = set[Topic]()
+    lookup_keys = set[LookupKey]()
     for identity in before.objects.keys() | after.objects.keys():
         old = before.objects.get(identity)
         new = after.objects.get(identity)
@@ -50,18 +50,18 @@ def list_topics(
             continue
 
         item = new or before.objects[identity]
-        topics.update(_list_other_definitions(item))
+        lookup_keys.update(_list_other_definitions(item))
         if validates:
-            topics.update(_list_admission_topics(item, old, after))
+            lookup_keys.update(_list_admission_lookup_keys(item, old, after))
 
         if old and new:
             update = ObjectUpdate(old, new, after)
-            topics.update(topic for lookup in lookups for topic in lookup(update))
+            lookup_keys.update(lookup_key for lookup in lookups for lookup_key in lookup(update))
             continue
-        topics.update(list_surroundings([item], after))
+        lookup_keys.update(list_surroundings([item], after))
         if new:
-            topics.update(list_alternatives(None, new, after))
-    return topics
+            lookup_keys.update(list_alternatives(None, new, after))
+    return lookup_keys
 
 
 def list_groups_without_crd(
@@ -80,33 +80,33 @@ def list_groups_without_crd(
     return groups
 
 
-def _list_other_definitions(item: ClusterObject) -> Iterator[Topic]:
-    """Yield the topics of a second definition of the object."""
+def _list_other_definitions(item: ClusterObject) -> Iterator[LookupKey]:
+    """Yield the lookup keys of a second definition of the object."""
     kind, namespace, name = item.address
     name = KUSTOMIZE_HASH.sub("", name)
-    yield Topic((name,), namespace, kind)
+    yield LookupKey((name,), namespace, kind)
     if item.identity.group_kind in CONFIG_KINDS:
-        yield Topic((f"{kind[0].lower()}{kind[1:]}Generator", name), namespace)
+        yield LookupKey((f"{kind[0].lower()}{kind[1:]}Generator", name), namespace)
 
 
-def _list_admission_topics(
+def _list_admission_lookup_keys(
     item: ClusterObject, old: ClusterObject | None, known: ClusterState
-) -> Iterator[Topic]:
-    """Yield the topics of what decides whether an API server admits the object."""
+) -> Iterator[LookupKey]:
+    """Yield the lookup keys of what decides whether an API server admits the object."""
     if is_harmless(old, item, known):
-        yield _POLICY_TOPIC
+        yield _POLICY_LOOKUP_KEY
         if item.pod:
-            yield Topic((item.address.namespace, POD_SECURITY_LABEL), kind=NAMESPACE[1])
+            yield LookupKey((item.address.namespace, POD_SECURITY_LABEL), kind=NAMESPACE[1])
         return
 
     (group, kind), namespace = item.identity.group_kind, item.address.namespace
-    yield Topic() if (group, kind) in POLICIES else _POLICY_TOPIC
-    yield from list_mutation_topics(item, known)
+    yield LookupKey() if (group, kind) in POLICIES else _POLICY_LOOKUP_KEY
+    yield from list_mutation_lookup_keys(item, known)
     if namespace:
         yield find_namespace(namespace)
     if item.pod:
-        yield from (Topic(namespace=namespace, kind=guard) for _, guard in POD_GUARDS)
+        yield from (LookupKey(namespace=namespace, kind=guard) for _, guard in POD_GUARDS)
     if "." in group:
-        yield Topic((group, kind, "openAPIV3Schema"))
+        yield LookupKey((group, kind, "openAPIV3Schema"))
     if (group, kind) == CLAIM:
-        yield Topic(("StorageClass", "provisioner"))
+        yield LookupKey(("StorageClass", "provisioner"))
