@@ -259,7 +259,7 @@ class Reason(StrEnum):
     `the cluster's Kyverno or Gatekeeper policies weren't evaluated`
 
     Pass the output of [`foretell render`](../guides/render.md) to that tool."""
-    SKIPPED_NEIGHBORS = "skipped-neighbors"
+    SKIPPED_RELATED_SOURCES = "skipped-related-sources"
     """More than ten other releases with a remote chart may relate to the change, usually because
     they share its namespace. The diff is complete, but the checks don't look for missing objects.
 

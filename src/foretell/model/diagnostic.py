@@ -23,7 +23,7 @@ INFORMATIONAL = frozenset(
         Reason.ASKS_CLUSTER,
         Reason.NOT_EVALUATED,
         Reason.NOT_CHECKED,
-        Reason.SKIPPED_NEIGHBORS,
+        Reason.SKIPPED_RELATED_SOURCES,
         Reason.BEHIND,
         Reason.NOT_DEPLOYED,
         Reason.NOTE,

@@ -18,7 +18,7 @@ from foretell.engine.baseline import add_baseline
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.kubernetes.gitops.walk import MAX_REMOTE_NEIGHBORS
+from foretell.kubernetes.gitops.walk import MAX_REMOTE_RELATED_SOURCES
 from foretell.model.context import DispatchContext, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.plan import CommitRef
@@ -222,9 +222,9 @@ KYVERNO_POLICY = "{apiVersion: kyverno.io/v1, kind: ClusterPolicy, metadata: {na
 OTHER_URL = "https://git.example.test/acme/platform.git"
 CHARTS_URL = "https://charts.example.test"
 PRIVATE_URL = "https://127.0.0.1"  # Foretell refuses this host before it connects
-NEIGHBORS = "".join(
+RELATED_SOURCES = "".join(
     application(f"chart-{number}", repoURL=CHARTS_URL, chart="db", path="")
-    for number in range(MAX_REMOTE_NEIGHBORS + 1)
+    for number in range(MAX_REMOTE_RELATED_SOURCES + 1)
 )
 OUTDATED_CHART = CHART | {
     "charts/web/Chart.yaml": """\
@@ -395,9 +395,12 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             CHART | {"charts/web/values.schema.json": '{"$ref": "https://example.test/a.json"}'},
         ),
     },
-    Reason.SKIPPED_NEIGHBORS: {
+    Reason.SKIPPED_RELATED_SOURCES: {
         "namespace": Commit(
-            {ROOT: application() + NEIGHBORS, "base/flags.yaml": manifest("ConfigMap", "flags")},
+            {
+                ROOT: application() + RELATED_SOURCES,
+                "base/flags.yaml": manifest("ConfigMap", "flags"),
+            },
             {"base/flags.yaml": None},
         )
     },

@@ -93,7 +93,7 @@ async def test_an_unrelated_change_renders_and_pulls_nothing(planner: Planner) -
 
 
 async def test_only_the_changed_source_is_rendered(planner: Planner) -> None:
-    # The other sources would be its neighbors in the same namespace.
+    # The other sources would be its related sources in the same namespace.
     files = FLEET | {ROOT: FLEET[ROOT].replace('"shop"', '"till"', 1)}
     done = await planner.commit(files, EDITED_CHART | README)
     assert list_changes(done) == ["modify ConfigMap/till/chart"]
@@ -229,17 +229,17 @@ async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner) 
 
 @pytest.mark.parametrize("has_rows", [False, True])
 @pytest.mark.parametrize(
-    "neighbor",
+    "related_source",
     [
         {"db/secret.yaml": SECRET},
         {"db/kustomization.yaml": f"secretGenerator: [{{name: db, literals: [word={CANARY}]}}]"},
     ],
     ids=["file", "generator"],
 )
-async def test_a_secret_of_an_unaffected_neighbor_is_masked(
-    planner: Planner, neighbor: dict[str, str], has_rows: bool
+async def test_a_secret_of_an_unaffected_related_source_is_masked(
+    planner: Planner, related_source: dict[str, str], has_rows: bool
 ) -> None:
-    files = neighbor | {ROOT: flux("db") + flux("web"), "web/web.yaml": DEPLOYMENT}
+    files = related_source | {ROOT: flux("db") + flux("web"), "web/web.yaml": DEPLOYMENT}
     edits = {"web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY})}
     done = await planner.commit(files, edits, applicationRows=has_rows)
     assert list_changes(done.parts.get("web", done)) == ["add ConfigMap/default/notes"]

@@ -10,7 +10,7 @@ from bench._fleets import make_flux_fleet
 from bench.fleet import Bench
 
 APPS = 14
-"""More than the ten remote charts that a plan renders as neighbors."""
+"""More than the ten remote charts that a plan renders as related sources."""
 
 
 # The three clusters have other values, so each of them renders a chart itself. The library chart

@@ -25,14 +25,16 @@ def list_unreliable_checks(
     """Return the messages that a check reports in only one of the two modes."""
     (row,) = cluster.rows
     current, proposed = row.unmasked.current, row.unmasked.proposed
-    unchanged = [*cluster.neighbors, *(item for item in proposed if item in current)]
+    unchanged = [*cluster.related_objects, *(item for item in proposed if item in current)]
     before = [item for item in current if item not in unchanged]
     after = [item for item in proposed if item not in unchanged]
     changed_row = replace(row, unmasked=replace(row.unmasked, current=before, proposed=after))
 
-    def run(check: CheckEntry, neighbors: Sequence[KubeObject]) -> set[RawFinding]:
+    def run(check: CheckEntry, related_objects: Sequence[KubeObject]) -> set[RawFinding]:
         return set(
-            check.find(Transition(replace(cluster, rows=[changed_row], neighbors=neighbors)))
+            check.find(
+                Transition(replace(cluster, rows=[changed_row], related_objects=related_objects))
+            )
         )
 
     messages = []

@@ -76,9 +76,9 @@ class ComparedRow:
 class ClusterInput:
     """What a plan knows about one cluster.
 
-    `neighbors` are other objects in the cluster, which don't change. `has_render_problems` means
-    that a source that matters wasn't rendered. If the plan has skipped it on purpose, it also
-    `lacks_neighbors`.
+    `related_objects` are other objects in the cluster, which don't change. `has_render_problems`
+    means that a source that matters wasn't rendered. If the plan has skipped it on purpose, it also
+    `lacks_related_sources`.
 
     `kube_version` is "" if unknown. `placeholders` stand for secrets. `rendered_deployers` has the
     titles of the Flux and Argo CD objects whose objects are known, as far as they share a lookup
@@ -88,9 +88,9 @@ class ClusterInput:
 
     rows: Sequence[ComparedRow]
     settings: CompareSettings = COMPARE_ALL
-    neighbors: Sequence[KubeObject] = field(default=(), repr=False)
+    related_objects: Sequence[KubeObject] = field(default=(), repr=False)
     has_render_problems: bool = False
-    lacks_neighbors: bool = False
+    lacks_related_sources: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
     rendered_deployers: Collection[str] = ()
@@ -123,7 +123,7 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True)
 class ClusterObject:
-    """One version of an object. It equals its other version. `row` is None for a neighbor."""
+    """One version of an object. It equals its other version. `row` is None for a related source."""
 
     identity: Identity
     value: KubeObject = field(repr=False, compare=False)
@@ -262,16 +262,16 @@ class Transition:
 
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
-        self.neighbors = read_neighbors(cluster.neighbors)
+        self.related_objects = read_related_objects(cluster.related_objects)
         before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
         after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
         changes = [change for row in cluster.rows for change in _read_changes(row)]
         self.changes = [change for change in changes if change.is_made]
         sides = (item for change in self.changes for item in (change.before, change.after))
         self._changed = {item.identity for item in sides if item}
-        self.declared = self._sort((*self.neighbors, *after))
+        self.declared = self._sort((*self.related_objects, *after))
         """The objects that the proposed manifests have."""
-        self.before = ClusterState(self._sort((*self.neighbors, *before)))
+        self.before = ClusterState(self._sort((*self.related_objects, *before)))
         self.after = ClusterState(_apply_effects(self.declared, changes))
 
     def _sort(self, objects: Iterable[ClusterObject]) -> list[ClusterObject]:
@@ -293,7 +293,7 @@ class Transition:
         """The values that no finding may show."""
         values = (value for row in self.input.rows for value in row.unmasked.secrets)
         secrets = Secrets(get_name_patterns(self.input.settings), values)
-        for item in self.neighbors:
+        for item in self.related_objects:
             if item.identity.kind == "Secret":
                 secrets.collect(item.value)
         return secrets
@@ -393,7 +393,7 @@ def join_objects(objects: Sequence[ClusterObject]) -> str:
     return join_names(list(map(str, objects)))
 
 
-def read_neighbors(values: Iterable[KubeObject]) -> list[ClusterObject]:
+def read_related_objects(values: Iterable[KubeObject]) -> list[ClusterObject]:
     """Return objects that belong to no compared row, normalized as the compared ones are."""
     normalizer, objects = Normalizer(), (_read_object(value, None) for value in values)
     return [

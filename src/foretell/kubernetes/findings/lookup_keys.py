@@ -7,7 +7,7 @@ A new or deleted object has its surroundings as lookup keys. For an updated obje
 from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, NAMESPACE, KubeObject, read_crd_scopes
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_neighbors
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_related_objects
 from foretell.kubernetes.findings.lookups import (
     ADMISSION,
     CONFIG_KINDS,
@@ -36,8 +36,8 @@ def list_lookup_keys(
     Args:
         validates: Whether an API server validates the change too.
     """
-    before = ClusterState(read_neighbors(current))
-    after = ClusterState(read_neighbors(proposed))
+    before = ClusterState(read_related_objects(current))
+    after = ClusterState(read_related_objects(proposed))
     lookups = {lookup for check in checks for lookup in check.lookups}
     if validates:
         lookups.update(ADMISSION)
@@ -68,7 +68,7 @@ def list_groups_without_crd(
     current: Sequence[KubeObject], proposed: Sequence[KubeObject]
 ) -> set[str]:
     """Return the API groups of the custom resources that change in more than their versions."""
-    before, after = (ClusterState(read_neighbors(side)) for side in (current, proposed))
+    before, after = (ClusterState(read_related_objects(side)) for side in (current, proposed))
     defined, groups = read_crd_scopes(proposed), set()
     for identity, new in after.objects.items():
         old = before.objects.get(identity)

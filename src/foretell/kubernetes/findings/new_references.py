@@ -115,7 +115,7 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             is_certain = removed or similar_names or lacks_provider
             if not is_certain and not name.startswith(known_prefixes):
                 continue  # another repository may have the Middlewares of that namespace
-            if cluster.input.lacks_neighbors and not (removed or lacks_provider):
+            if cluster.input.lacks_related_sources and not (removed or lacks_provider):
                 continue  # an application that wasn't rendered may have it
             message = f"{item} uses the middleware `{name}`, which the manifests don't have"
             if similar_names:

@@ -13,7 +13,7 @@ from foretell.kubernetes.findings.cluster import (
     RawFinding,
     Transition,
     join_objects,
-    read_neighbors,
+    read_related_objects,
 )
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.model.finding import Check, Severity
@@ -122,7 +122,9 @@ def _normalize_url(url: str) -> str:
 
 def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
     """Find new objects whose kind or namespace their Application's project doesn't permit."""
-    deployers = ClusterState(read_neighbors(cluster.input.argo_objects if cluster.added else ()))
+    deployers = ClusterState(
+        read_related_objects(cluster.input.argo_objects if cluster.added else ())
+    )
     scopes = dict.fromkeys(CLUSTER_SCOPED, True)
     scopes |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
     for application in deployers.list_kind(APPLICATION):

@@ -255,7 +255,7 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             message = f"{service} targets port `{target}`, which {names} doesn't have"
             path = ("spec", "ports", index, "targetPort")
             cause = service if has_same_pods else next(filter(cluster.is_changed, after))
-            severity = Severity.NOTE if cluster.input.lacks_neighbors else Severity.BREAKS
+            severity = Severity.NOTE if cluster.input.lacks_related_sources else Severity.BREAKS
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message, cause)
 
 

@@ -54,9 +54,9 @@ def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunc
     return check
 
 
-def _needs_all_neighbors(find: CheckFunction) -> CheckFunction:
+def _needs_all_related_sources(find: CheckFunction) -> CheckFunction:
     """Return a check that concludes from an absent object, and so can't run without all of them."""
-    return lambda cluster: () if cluster.input.lacks_neighbors else find(cluster)
+    return lambda cluster: () if cluster.input.lacks_related_sources else find(cluster)
 
 
 API_SERVER_CHECKS: Sequence[CheckEntry] = (
@@ -74,28 +74,28 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(refusals.check_release_size, lookups.NOTHING),
     CheckEntry(references.check_deleted_scopes, lookups.NOTHING),
     CheckEntry(references.check_removed_objects, lookups.REFERENCES),
-    CheckEntry(_needs_all_neighbors(references.check_changed_references), lookups.REFERENCES),
-    CheckEntry(_needs_all_neighbors(new_references.check_new_references), lookups.REFERENCES),
+    CheckEntry(_needs_all_related_sources(references.check_changed_references), lookups.REFERENCES),
+    CheckEntry(_needs_all_related_sources(new_references.check_new_references), lookups.REFERENCES),
     CheckEntry(new_references.check_middlewares, lookups.REFERENCES),
-    CheckEntry(_needs_all_neighbors(references.check_new_namespaces), lookups.NOTHING),
+    CheckEntry(_needs_all_related_sources(references.check_new_namespaces), lookups.NOTHING),
     CheckEntry(references.check_missing_parts, lookups.REFERENCES),
     CheckEntry(_only_new(new_references.find_missing_secret_keys), lookups.REFERENCES),
     CheckEntry(references.check_dependency_cycles, lookups.REFERENCES),
     CheckEntry(order.check_early_workloads, lookups.REFERENCES),
-    CheckEntry(_needs_all_neighbors(order.check_early_custom_resources), lookups.NOTHING),
-    CheckEntry(_needs_all_neighbors(permissions.check_lost_permissions), lookups.PERMISSIONS),
-    CheckEntry(_needs_all_neighbors(permissions.check_renamed_subjects), lookups.PERMISSIONS),
-    CheckEntry(_needs_all_neighbors(permissions.check_lost_verbs), lookups.PERMISSIONS),
+    CheckEntry(_needs_all_related_sources(order.check_early_custom_resources), lookups.NOTHING),
+    CheckEntry(_needs_all_related_sources(permissions.check_lost_permissions), lookups.PERMISSIONS),
+    CheckEntry(_needs_all_related_sources(permissions.check_renamed_subjects), lookups.PERMISSIONS),
+    CheckEntry(_needs_all_related_sources(permissions.check_lost_verbs), lookups.PERMISSIONS),
     CheckEntry(privileges.check_new_privileges, lookups.PERMISSIONS),
     CheckEntry(_only_new(gateways.find_unadmitted_routes), lookups.ROUTES),
-    CheckEntry(_needs_all_neighbors(_only_new(gateways.find_missing_grants)), lookups.ROUTES),
+    CheckEntry(_needs_all_related_sources(_only_new(gateways.find_missing_grants)), lookups.ROUTES),
     CheckEntry(_only_new(projects.find_unpermitted_applications), lookups.PROJECTS),
     CheckEntry(projects.check_project_sources, lookups.PROJECTS),
     CheckEntry(projects.check_project_objects, lookups.NOTHING),
     CheckEntry(selectors.check_service_selectors, lookups.SELECTORS),
-    CheckEntry(_needs_all_neighbors(selectors.check_new_services), lookups.NOTHING),
+    CheckEntry(_needs_all_related_sources(selectors.check_new_services), lookups.NOTHING),
     CheckEntry(selectors.check_target_ports, lookups.SELECTORS),
-    CheckEntry(_needs_all_neighbors(selectors.check_new_target_ports), lookups.NOTHING),
+    CheckEntry(_needs_all_related_sources(selectors.check_new_target_ports), lookups.NOTHING),
     CheckEntry(selectors.check_protocols, lookups.SELECTORS),
     CheckEntry(selectors.check_other_selectors, lookups.SELECTORS),
     CheckEntry(selectors.check_selected_versions, lookups.SELECTORS),
@@ -110,14 +110,14 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(containers.check_trailing_newlines, lookups.REFERENCES),
     CheckEntry(scaling.check_dropped_replicas, lookups.SCALING),
     CheckEntry(_only_new(scaling.find_contested_replicas), lookups.SCALING),
-    CheckEntry(_needs_all_neighbors(scaling.check_autoscaler_requests), lookups.SCALING),
-    CheckEntry(_needs_all_neighbors(scaling.check_lost_autoscalers), lookups.SCALING),
+    CheckEntry(_needs_all_related_sources(scaling.check_autoscaler_requests), lookups.SCALING),
+    CheckEntry(_needs_all_related_sources(scaling.check_lost_autoscalers), lookups.SCALING),
     CheckEntry(_only_new(scaling.find_exceeded_quotas), lookups.SCALING),
-    CheckEntry(_needs_all_neighbors(scaling.check_budgets), lookups.SCALING),
-    CheckEntry(_needs_all_neighbors(_only_new(network.find_blocked_dns)), lookups.SELECTORS),
-    CheckEntry(_needs_all_neighbors(network.check_isolated_pods), lookups.SELECTORS),
-    CheckEntry(_needs_all_neighbors(network.check_lost_policies), lookups.SELECTORS),
-    CheckEntry(_needs_all_neighbors(network.check_allowed_ports), lookups.SELECTORS),
+    CheckEntry(_needs_all_related_sources(scaling.check_budgets), lookups.SCALING),
+    CheckEntry(_needs_all_related_sources(_only_new(network.find_blocked_dns)), lookups.SELECTORS),
+    CheckEntry(_needs_all_related_sources(network.check_isolated_pods), lookups.SELECTORS),
+    CheckEntry(_needs_all_related_sources(network.check_lost_policies), lookups.SELECTORS),
+    CheckEntry(_needs_all_related_sources(network.check_allowed_ports), lookups.SELECTORS),
     CheckEntry(network.check_lost_addresses, lookups.NOTHING),
     CheckEntry(network.check_exposed_services, lookups.NOTHING),
     CheckEntry(network.check_host_names, lookups.NOTHING),

@@ -60,8 +60,8 @@ from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.system.reads import Changes
 
 _NOTHING_UNRENDERED = KindResult(UNRENDERED, "", "", has_changes=None)
-_SKIPPED_NEIGHBORS = Diagnostic(
-    Reason.SKIPPED_NEIGHBORS,
+_SKIPPED_RELATED_SOURCES = Diagnostic(
+    Reason.SKIPPED_RELATED_SOURCES,
     "too many other charts may relate to this change, so the checks saw only some of them. To "
     "check against all of them, plan with `--all`",
     is_preexisting=True,
@@ -291,8 +291,10 @@ class RowComparer:
             notes += diff.notes
         if self.pairs.has_admission_policies and result.has_changes:
             diagnostics.append(_ADMISSION_POLICIES)
-        if result.has_changes and not self.pairs.skipped_neighbors.keys().isdisjoint(clusters):
-            diagnostics.append(_SKIPPED_NEIGHBORS)
+        if result.has_changes and not self.pairs.skipped_related_sources.keys().isdisjoint(
+            clusters
+        ):
+            diagnostics.append(_SKIPPED_RELATED_SOURCES)
         is_followed = self.target.config.follow or not changes_a_deployer(result)
         results = [result]
         if any(

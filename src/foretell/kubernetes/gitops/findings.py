@@ -40,11 +40,11 @@ class ComparedClusters:
     ) -> dict[str, Done]:
         """Return the diffs of the rows, each with the findings that its changes cause."""
         diffs = dict(diffs)
-        neighbors = defaultdict[str, list[KubeObject]](list)
+        related_objects = defaultdict[str, list[KubeObject]](list)
         for row in rows:
             if not diffs[row.name].is_affected:
                 for item in row.sides[-1].objects:
-                    neighbors[item.cluster].append(item.value)
+                    related_objects[item.cluster].append(item.value)
         # With `--all`, unaffected sources have render problems too. The findings must be the same.
         has_render_problems = any(
             pair.after and pair.after.lacks_objects for pair in self.pairs.affected
@@ -61,9 +61,10 @@ class ComparedClusters:
             cluster = ClusterInput(
                 compared,
                 self.settings,
-                neighbors[name],
-                has_render_problems=has_render_problems or name in self.pairs.skipped_neighbors,
-                lacks_neighbors=name in self.pairs.skipped_neighbors,
+                related_objects[name],
+                has_render_problems=has_render_problems
+                or name in self.pairs.skipped_related_sources,
+                lacks_related_sources=name in self.pairs.skipped_related_sources,
                 kube_version="" if name else self.kube_version,
                 placeholders=self.placeholders,
                 rendered_deployers=complete,

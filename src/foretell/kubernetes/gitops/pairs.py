@@ -164,8 +164,8 @@ class SourcePairs:
 
     A new target has no current side, and a removed one no proposed side. `tracks_files` says
     whether the pairs know their changed files. `has_admission_policies` means that a source seems
-    to have policies of Kyverno or Gatekeeper. `skipped_neighbors` is the number of sources in each
-    cluster that the checks could have used, but that were too many to render.
+    to have policies of Kyverno or Gatekeeper. `skipped_related_sources` is the number of sources in
+    each cluster that the checks could have used, but that were too many to render.
     """
 
     pairs: Sequence[SourcePair]
@@ -173,7 +173,7 @@ class SourcePairs:
     has_proposed: bool = True
     tracks_files: bool = False
     has_admission_policies: bool = False
-    skipped_neighbors: Mapping[str, int] = field(default_factory=dict)
+    skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
     """The GitRepositories that no file defines, and that only seem to be this repository."""
 

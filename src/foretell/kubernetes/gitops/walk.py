@@ -73,7 +73,7 @@ MAX_INPUT_BYTES = 1024**3
 """The limit for the `Inputs` of all sources, which the worker's own process keeps."""
 _MAX_WALKS = 6
 _WALKS_AGAIN = "again, with the CRDs, clusters or variables that other sources have shown"
-MAX_REMOTE_NEIGHBORS = 10
+MAX_REMOTE_RELATED_SOURCES = 10
 """How many sources with a remote chart a cluster's checks can have rendered, without `--all`."""
 _PROJECT_LOOKUP_KEY = LookupKey(("AppProject",))
 _CRD_LOOKUP_KEY = LookupKey(("CustomResourceDefinition", "openAPIV3Schema"))
@@ -231,8 +231,8 @@ class _Walk:
         self._input_bytes = 0
         self._affected: set[str] = set()
         self._needed: dict[str, _Need] = {}
-        self._remote_neighbors = Counter[str]()
-        self._skipped_neighbors = defaultdict[str, set[str]](set)
+        self._remote_related_sources = Counter[str]()
+        self._skipped_related_sources = defaultdict[str, set[str]](set)
         self._shared_renders: dict[tuple[str, tuple[str, ...], str], Render] = {}
         self._rendered_inputs: dict[tuple[str, ...], Inputs] = {}
         self._origin_choices: dict[DeployerKey, bool] = {}
@@ -472,7 +472,7 @@ class _Walk:
         skipped = {entry.source.cluster for entry in self._list_skipped()}
         for cluster in sorted(skipped & {item.cluster for item in changed}):
             sides = _list_values(before, cluster), _list_values(after, cluster)
-            await self._find_neighbors(cluster, *sides)
+            await self._find_related_sources(cluster, *sides)
         if len(self._needed) > count:
             return True
 
@@ -497,13 +497,13 @@ class _Walk:
             referenced[item.cluster].update(list_references_to(item))
         await self._search_clusters(may_refer_to_any, referenced, _Need.REFERS)
 
-    async def _find_neighbors(
+    async def _find_related_sources(
         self, cluster: str, before: Sequence[KubeObject], after: Sequence[KubeObject]
     ) -> None:
         """Select the sources of a cluster that share a lookup key with its change.
 
-        Remote charts are slow, so their number is limited. They wait until all other neighbors are
-        rendered, because those may lead to charts that matter more.
+        Remote charts are slow, so their number is limited. They wait until all other related
+        sources are rendered, because those may lead to charts that matter more.
         """
         validates = bool(self._finder and self._finder.validates)
         lookup_keys = await self._isolation.run(
@@ -512,24 +512,24 @@ class _Walk:
         entries = [entry for entry in self._entries if entry.source.cluster == cluster]
         specific = [lookup_key for lookup_key in lookup_keys if lookup_key.is_specific]
         general = [lookup_key for lookup_key in lookup_keys if not lookup_key.is_specific]
-        neighbors: dict[str, _Need] = {}
+        related_sources: dict[str, _Need] = {}
         for wanted, need in ((specific, _Need.RELATED), (general, _Need.SAME_NAMESPACE)):
             if wanted:
                 for key in await self._select(partial(has_any_lookup_key, wanted), entries):
-                    neighbors.setdefault(key, need)
+                    related_sources.setdefault(key, need)
         remote = {entry.key for entry in entries if entry.inputs.has_remote_charts}
-        if local := {key: need for key, need in neighbors.items() if key not in remote}:
+        if local := {key: need for key, need in related_sources.items() if key not in remote}:
             self._needed.update(local)
             return
-        for key, need in neighbors.items():
+        for key, need in related_sources.items():
             if self._context.has_mandatory_rules or self._count_free_charts(cluster):
                 self._mark_needed([key], need)
-                self._remote_neighbors[cluster] += 1
+                self._remote_related_sources[cluster] += 1
             else:
-                self._skipped_neighbors[cluster].add(key)
+                self._skipped_related_sources[cluster].add(key)
 
     def _count_free_charts(self, cluster: str) -> int:
-        return max(MAX_REMOTE_NEIGHBORS - self._remote_neighbors[cluster], 0)
+        return max(MAX_REMOTE_RELATED_SOURCES - self._remote_related_sources[cluster], 0)
 
     async def _find_crds(
         self,
@@ -555,7 +555,7 @@ class _Walk:
                 keys = await self._select(partial(may_install_chart, names), entries)
                 if 0 < len(keys) <= self._count_free_charts(cluster):
                     charts = {entry.key for entry in entries if entry.inputs.has_remote_charts}
-                    self._remote_neighbors[cluster] += len(charts.intersection(keys))
+                    self._remote_related_sources[cluster] += len(charts.intersection(keys))
                     return self._mark_needed(keys, _Need.SCHEMA)
         return False
 
@@ -662,15 +662,15 @@ class _Walk:
         marked = []
         for pair in pairs.pairs:
             marked.append(replace(pair, generates_secrets=pair.source.key in generators))
-        skipped_neighbors = {}
-        for cluster, keys in self._skipped_neighbors.items():
+        skipped_related_sources = {}
+        for cluster, keys in self._skipped_related_sources.items():
             if skipped := keys - self._needed.keys():
-                skipped_neighbors[cluster] = len(skipped)
+                skipped_related_sources[cluster] = len(skipped)
         return replace(
             pairs,
             pairs=marked,
             has_admission_policies=bool(await self._match(has_admission_policies, self._entries)),
-            skipped_neighbors=skipped_neighbors,
+            skipped_related_sources=skipped_related_sources,
         )
 
     async def _find_secret_generators(self, finder: InputFinder) -> set[tuple[str, str]]:

@@ -104,7 +104,7 @@ def test_more_replicas_need_the_namespace_only_under_a_quota() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "settings", "is_neighbor"),
+    ("text", "settings", "is_related_object"),
     [
         ("metadata:\n  name: a\n  namespace: shop\n", {}, True),
         ("spec:\n  targetNamespace: 'shop'\n", {}, True),
@@ -121,14 +121,14 @@ def test_more_replicas_need_the_namespace_only_under_a_quota() -> None:
         ("", {"sourceRef": {"name": "a", "namespace": "shop"}}, False),
     ],
 )
-async def test_a_neighbor_deploys_into_the_namespace(
-    tmp_path: Path, text: str, settings: dict[str, Any], is_neighbor: bool
+async def test_a_related_object_deploys_into_the_namespace(
+    tmp_path: Path, text: str, settings: dict[str, Any], is_related_object: bool
 ) -> None:
     (tmp_path / "a.yaml").write_text(text)
     finder = InputFinder(Changes.from_files(tmp_path, tmp_path, ()), CopyingIsolation())
     sources = {"a": Inputs(frozenset({"a.yaml"}), settings=encode(settings))}
     selected = await finder.select(tmp_path, sources, partial(has_any_lookup_key, [NAMESPACE]))
-    assert bool(selected) == is_neighbor
+    assert bool(selected) == is_related_object
 
 
 def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:

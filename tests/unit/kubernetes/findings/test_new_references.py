@@ -64,7 +64,7 @@ def test_a_namesake_in_another_namespace_is_rendered_and_named() -> None:
     assert LookupKey(("Kustomization", "", "queue")) in list_lookup_keys(
         before, after, validates=False
     )
-    (finding,) = find(before, after, neighbors=[make(FLUX, "queue", {"namespace": "infra"})])
+    (finding,) = find(before, after, related_objects=[make(FLUX, "queue", {"namespace": "infra"})])
     assert finding.message.endswith("They have Kustomization/infra/queue")
 
 

@@ -239,7 +239,7 @@ def test_unrendered_source_may_have_the_object() -> None:
 
 def test_row_that_removes_the_object_gets_the_finding() -> None:
     rows = [compare_row([], [SECRET], name="first"), compare_row([CONFIG], [], name="second")]
-    cluster = ClusterInput(rows, neighbors=[reader(metadata={"namespace": "app"})])
+    cluster = ClusterInput(rows, related_objects=[reader(metadata={"namespace": "app"})])
     assert {name: summarize(items) for name, items in run_checks(cluster).items()} == {
         "second": [MISSING]
     }

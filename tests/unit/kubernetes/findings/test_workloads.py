@@ -301,10 +301,12 @@ def test_fields_of_any_type_are_tolerated(wrong: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("after", "has_neighbors"), [(workload(container=NEW_IMAGE), False), (RELABELED, True)]
+    ("after", "has_related_sources"), [(workload(container=NEW_IMAGE), False), (RELABELED, True)]
 )
-def test_a_change_of_images_alone_has_no_neighbors(after: KubeObject, has_neighbors: bool) -> None:
+def test_a_change_of_images_alone_has_no_related_sources(
+    after: KubeObject, has_related_sources: bool
+) -> None:
     sides = ([item | {"metadata": {"name": "api", "namespace": "app"}}] for item in (API, after))
     assert (
         LookupKey(namespace="app") in list_lookup_keys(*sides, validates=False)
-    ) == has_neighbors
+    ) == has_related_sources

@@ -20,7 +20,7 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     Transition,
-    read_neighbors,
+    read_related_objects,
 )
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
@@ -173,7 +173,7 @@ def _make_trial(
     judged = [item for _, item in pairs]
     known = set(judged)
     context = [item for item in dict.fromkeys(_list_context(judged, state)) if item not in known]
-    context += read_neighbors(cluster.input.catalog_crds) if judged else ()
+    context += read_related_objects(cluster.input.catalog_crds) if judged else ()
     is_proposed_side = state is cluster.after
     rivals = _list_rival_services(judged, cluster) if is_proposed_side else []
     # Unless a rule can read the names of namespaces, they're replaced. Targets that differ only in

@@ -1,4 +1,4 @@
-"""A plan renders few neighbors with a remote chart, and says why each program ran."""
+"""A plan renders few related sources with a remote chart, and says why each program ran."""
 
 import json
 import logging
@@ -65,7 +65,7 @@ def list_checks(done: Done) -> set[str]:
 
 
 @pytest.mark.parametrize(("charts", "is_complete"), [(10, True), (11, False)])
-async def test_a_missing_object_is_reported_only_if_all_neighbors_are_rendered(
+async def test_a_missing_object_is_reported_only_if_all_related_sources_are_rendered(
     planner: Planner, remote: FakeRemote, charts: int, is_complete: bool
 ) -> None:
     files = make_shop(planner, remote, charts)
@@ -73,11 +73,11 @@ async def test_a_missing_object_is_reported_only_if_all_neighbors_are_rendered(
     assert count_runs(planner)["template"] == 10
     assert list_checks(done) == ({"missing-object"} if is_complete else set())
     reasons = list_reasons(done, preexisting=True)
-    assert ((Reason.SKIPPED_NEIGHBORS, "") in reasons) != is_complete
+    assert ((Reason.SKIPPED_RELATED_SOURCES, "") in reasons) != is_complete
     assert done.results[0].has_changes
 
 
-async def test_a_mandatory_rule_gets_the_findings_of_all_neighbors(
+async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
     planner: Planner, remote: FakeRemote
 ) -> None:
     config = {"path": "cluster", "repoAliases": [URL], "allowedSources": [remote.url]}
