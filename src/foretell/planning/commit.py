@@ -4,7 +4,7 @@ A server spreads the first round over its workers, and then calls `conclude_comm
 `plan_commit`. No step edits a verdict: if it learns something about a target, it plans that target
 again.
 
-`report/outline.py` chooses what to say about the result, and `report/markdown/commit.py` writes the
+`report/layout.py` chooses what to say about the result, and `report/markdown/commit.py` writes the
 comment. `forges/pipeline.py` posts it in a pipeline, and `forges/github/reporter.py` on a server.
 """
 

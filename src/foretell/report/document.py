@@ -64,7 +64,7 @@ from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.edits import Edit, SharedChange, count_images, group_edits
 from foretell.report.headline import Headline
-from foretell.report.outline import Outline
+from foretell.report.layout import ReportLayout
 from foretell.text.diff.fields import FieldChange
 from foretell.text.exact_json import replace_surrogates
 
@@ -476,13 +476,13 @@ def encode_report(
     """
     document = make_report_document(report, mode)
     if commit and commit.risk:
-        document = _add_commit(document, commit, Outline(commit).headline.text)
+        document = _add_commit(document, commit, ReportLayout(commit).headline.text)
     return encode(document)
 
 
 def encode_for_storage(report: PlanReport, commit: CommitReport) -> tuple[bytes, Headline, bytes]:
     """Return a completed plan's whole JSON, its first line, and its JSON without diffs."""
-    headline = Outline(commit).headline
+    headline = ReportLayout(commit).headline
     document = make_report_document(report)
     if commit.risk:
         document = _add_commit(document, commit, headline.text)
@@ -523,7 +523,7 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
 
 def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
     """Return a document for each plan, with the changed files that aren't only other plans'."""
-    headline = Outline(report).headline.text
+    headline = ReportLayout(report).headline.text
     return [_add_commit(make_report_document(plan), report, headline) for plan in report.plans]
 
 

@@ -17,7 +17,7 @@ from foretell.report.edits import (
     count_charts,
 )
 from foretell.report.findings import FindingLine
-from foretell.report.outline import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, Outline
+from foretell.report.layout import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.rows import (
     Cell,
     Column,
@@ -62,30 +62,30 @@ def make_console(*, stderr: bool = False) -> Console:
 
 def print_report(console: Console, report: CommitReport) -> None:
     """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
-    outline = Outline(report)
-    print_diffs(console, outline.diffs, "json")
-    deleted = outline.list_deleted_with_application()
+    layout = ReportLayout(report)
+    print_diffs(console, layout.diffs, "json")
+    deleted = layout.list_deleted_with_application()
     _print_list(console, "Deleted with the application:", deleted)
-    _print_list(console, "Where exactly:", outline.list_counted_places())
-    _print_list(console, "About this plan:", outline.list_preexisting_facts())
+    _print_list(console, "Where exactly:", layout.list_counted_places())
+    _print_list(console, "About this plan:", layout.list_preexisting_facts())
     if answers := report.answers:
         console.print(
             Text(f"\nTo answer, correct this and add it to {answers.path}:\n", style="dim")
         )
         for line in answers.text.split("\n"):
             console.print(Text(escape_invisible(line)), soft_wrap=True)
-    _print_approvals(console, list_approvals(outline.targets))
-    style = f"bold {_STYLE_BY_STATUS.get(outline.headline.status, 'red')}"
+    _print_approvals(console, list_approvals(layout.targets))
+    style = f"bold {_STYLE_BY_STATUS.get(layout.headline.status, 'red')}"
     console.print()
-    _print_wrapped(console, Text(escape_invisible(outline.headline.text), style=style))
+    _print_wrapped(console, Text(escape_invisible(layout.headline.text), style=style))
     if not (report.plans or report.questions):
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
-    if outline.alerts:
+    if layout.alerts:
         console.print()
-        _print_lines(console, outline.alerts)
-    _print_changes(console, outline)
-    _print_lines(console, outline.undeployed_notes)
-    console.print(Text(f"\n{escape_invisible(outline.format_footer())}", style="dim"))
+        _print_lines(console, layout.alerts)
+    _print_changes(console, layout)
+    _print_lines(console, layout.undeployed_notes)
+    console.print(Text(f"\n{escape_invisible(layout.format_footer())}", style="dim"))
     for url in filter(None, (plan.url for plan in report.plans)):
         console.print(Text(f"In a browser: {url}"))
 
@@ -97,19 +97,19 @@ def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
         _print_wrapped(console, Text(f"- {escape_invisible(item)}", style="dim"))
 
 
-def _print_changes(console: Console, outline: Outline) -> None:
-    sentences = outline.list_effects(lists_changes=True)
-    rows = outline.changes[:MAX_ITEMS]
-    if not outline.has_table:
+def _print_changes(console: Console, layout: ReportLayout) -> None:
+    sentences = layout.list_effects(lists_changes=True)
+    rows = layout.changes[:MAX_ITEMS]
+    if not layout.has_table:
         sentences += (f"{row.sentence}." for row in rows)
     if sentences:
         console.print()
     for sentence in sentences:
         _print_wrapped(console, Text(escape_invisible(sentence)))
-    if outline.has_table:
+    if layout.has_table:
         console.print()
         print_table(console, CHANGE_AND_PLACE_COLUMNS, rows)
-    if count := len(outline.changes) - len(rows):
+    if count := len(layout.changes) - len(rows):
         console.print(Text(f"The diffs above show {format_count(count, 'other change')}."))
 
 

@@ -19,8 +19,8 @@ from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, judge_findings
 from foretell.reasons import Reason
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.outline import Outline
 from foretell.report.terminal import print_report
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.commits import UNAFFECTED, update
@@ -156,7 +156,7 @@ def test_a_comment_equals_its_golden_file(example: Callable[[], CommitReport]) -
 def write_first_line(*targets: TargetState, name: str = "web") -> str:
     """The repository has one more place, which the change doesn't reach."""
     report = commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED), name=name)
-    return Outline(report).headline.text
+    return ReportLayout(report).headline.text
 
 
 def find(severity: Severity, check: str, message: str = "it does") -> list[Finding]:
@@ -219,7 +219,7 @@ def test_the_first_line_has_the_first_form_that_fits(targets: list[TargetState],
     ],
 )
 def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str) -> None:
-    assert Outline(CommitReport("1", (plan_stack("shop", *changes),))).headline.text == line
+    assert ReportLayout(CommitReport("1", (plan_stack("shop", *changes),))).headline.text == line
 
 
 @pytest.mark.parametrize(
@@ -344,7 +344,7 @@ def test_a_target_with_many_applications_is_not_the_subject(
         make_invocation(result), evidence=Evidence(changed_files=("tools/watcher/all.yaml",))
     )
     report = commit(Risk.REVIEW, make_target("prod", "prod", invocation), name="apps")
-    assert Outline(report).headline.text == line
+    assert ReportLayout(report).headline.text == line
 
 
 def test_a_version_is_not_claimed_for_a_place_that_gets_something_else() -> None:
@@ -372,11 +372,11 @@ def test_a_value_that_resembles_the_version_is_shown(
 
 def test_a_deployer_has_a_sentence_for_what_its_objects_cannot_show() -> None:
     release = update("HelmRelease/shop/web", "spec:\n  serviceAccountName: %s\n", "web", "admin")
-    outline = Outline(
+    layout = ReportLayout(
         commit(Risk.REVIEW, deploy("dev", replace(SCALE, deployer=release.title), release))
     )
-    assert outline.headline.text == "web changes"
-    assert any("`serviceAccountName` from `web` to `admin`" in x.sentence for x in outline.changes)
+    assert layout.headline.text == "web changes"
+    assert any("`serviceAccountName` from `web` to `admin`" in x.sentence for x in layout.changes)
 
 
 def test_many_deletions_of_one_kind_do_not_hide_another() -> None:
@@ -394,8 +394,8 @@ def test_a_shared_diff_does_not_hide_another_value() -> None:
 
 def test_places_that_are_only_counted_are_listed_once() -> None:
     targets = [deploy(name, IMAGE) for name in "abcd"] + [deploy("e", IMAGE, add("Service/a/b"))]
-    outline = Outline(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
-    assert outline.list_counted_places() == ["5 of 6 environments: a, b, c, d, e"]
+    layout = ReportLayout(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
+    assert layout.list_counted_places() == ["5 of 6 environments: a, b, c, d, e"]
 
 
 def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:

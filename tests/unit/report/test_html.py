@@ -19,7 +19,7 @@ from foretell.report import rows as report
 from foretell.report.headline import summarize_plan
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file
-from foretell.report.outline import Outline
+from foretell.report.layout import ReportLayout
 from foretell.report.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
@@ -93,9 +93,9 @@ def test_an_alert_names_the_object_at_risk(
 ) -> None:
     changes = (ResourceChange("Ingress", "web", action, **facts),)
     target = make_target("prod", "eu", make_invocation(make_result("manifest", *changes)))
-    outline = Outline(CommitReport.from_plan(Scenario([target], name="shop").report()))
-    assert outline.headline.text == text
-    assert "Ingress `web`" in outline.alerts[0].text
+    layout = ReportLayout(CommitReport.from_plan(Scenario([target], name="shop").report()))
+    assert layout.headline.text == text
+    assert "Ingress `web`" in layout.alerts[0].text
 
 
 @pytest.mark.parametrize(

@@ -24,8 +24,8 @@ from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, list_objects
+from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.specs import RemoteChart
 from foretell.model.result import Effect
 from foretell.system.sandbox import Isolation
@@ -56,18 +56,18 @@ async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
     """Return the effects on the deployers."""
     if len(pairs.pairs) == 1:  # no deployer has rules that a repository's author wrote
         return _follow(pairs)
-    outlines = [
-        replace(pair, before=_make_outlines(pair.before), after=_make_outlines(pair.after))
+    crd_stubs = [
+        replace(pair, before=_make_crd_stubs(pair.before), after=_make_crd_stubs(pair.after))
         for pair in pairs.pairs
     ]
-    return await isolation.run(_follow, replace(pairs, pairs=outlines))
+    return await isolation.run(_follow, replace(pairs, pairs=crd_stubs))
 
 
-def _make_outlines(render: Render | None) -> Render | None:
+def _make_crd_stubs(render: Render | None) -> Render | None:
     """Return as much of a render as the cascade reads."""
     if render is None:
         return None
-    objects = [make_outline(item) for item in render.objects]
+    objects = [make_crd_stub(item) for item in render.objects]
     return replace(render, objects=objects, second_render=objects, variants=(), values=())
 
 

@@ -14,8 +14,8 @@ from foretell.errors import (
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_problem
+from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
-from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
@@ -141,17 +141,17 @@ async def _read_objects(
     """Run `read_objects` in the sandbox. The schemas of CRDs stay here, unless it edits a CRD."""
     if not (documents or spec.variables):
         return SourceObjects()
-    originals, outlines = {}, []
+    originals, crd_stubs = {}, []
     for document in documents:
         text = document.text
         has_variables = spec.variables and ("${" in text or "$$" in text)
         is_edited = has_variables or spec.metadata or find_placeholders(spec.placeholders, text)
-        outlines.append(document if is_edited else make_outline(document))
-        if outlines[-1] is not document:
-            originals[outlines[-1].text] = document
-    result = await isolation.run(read_objects, outlines, spec)
+        crd_stubs.append(document if is_edited else make_crd_stub(document))
+        if crd_stubs[-1] is not document:
+            originals[crd_stubs[-1].text] = document
+    result = await isolation.run(read_objects, crd_stubs, spec)
     returned = [item.text for item in result.objects if item.text in originals]
-    if sorted(returned) != sorted(originals):  # an outline was edited, or an object imitates one
+    if sorted(returned) != sorted(originals):  # a CRD stub was edited, or an object imitates one
         return await isolation.run(read_objects, documents, spec)
     objects = []
     for item in result.objects:

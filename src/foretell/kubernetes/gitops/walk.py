@@ -55,8 +55,8 @@ from foretell.kubernetes.gitops.skipped import (
     read_possible_secrets,
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
+from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.outlines import make_outline
 from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
 from foretell.model.context import DispatchContext
@@ -811,7 +811,7 @@ def _find_changed_objects(
 
 
 def _list_values(objects: Iterable[RenderedObject], cluster: str) -> list[dict[str, Any]]:
-    return [make_outline(item).value for item in objects if item.cluster == cluster]
+    return [make_crd_stub(item).value for item in objects if item.cluster == cluster]
 
 
 def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[RenderedObject]) -> bool:

@@ -31,7 +31,7 @@ from foretell.report.edits import (
 )
 from foretell.report.findings import FindingLine, is_breaking
 from foretell.report.headline import DisplayStatus, changes_immutable_field
-from foretell.report.outline import Outline
+from foretell.report.layout import ReportLayout
 from foretell.report.places import Places
 from foretell.report.rows import (
     Cell,
@@ -235,13 +235,13 @@ class TargetsView:
         targets = sorted(
             report.targets, key=lambda rollup: rank_rollout(rollup.target.environment_name)
         )
-        self.outline = Outline(report)
+        self.layout = ReportLayout(report)
         self.is_computing = report.is_computing
-        self.headline = self.outline.headline
+        self.headline = self.layout.headline
         if self.is_computing:
             edits = group_edits(targets)
         else:
-            edits = (*self.outline.edits, *self.outline.undeployed)
+            edits = (*self.layout.edits, *self.layout.undeployed)
         self._changes = list_shared_changes(edits)
         self.edits = sorted(
             map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)

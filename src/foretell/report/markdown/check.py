@@ -45,6 +45,7 @@ from foretell.report.comparison import list_object_diffs
 from foretell.report.edits import Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
 from foretell.report.headline import summarize_plan
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -63,7 +64,6 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.outline import Outline
 from foretell.report.places import Places
 from foretell.report.rows import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
@@ -157,14 +157,14 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
 
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the one check for all deployments. Its title is the headline."""
-    outline = Outline(report)
-    ending = f"\n\n{format_ending(outline, limit // 16)}"
+    layout = ReportLayout(report)
+    ending = f"\n\n{format_ending(layout, limit // 16)}"
     return CheckContent(
-        title=truncate_with_hash(outline.headline.text, NAME_LIMIT),
-        summary=(format_overview(outline, limit - len(ending)) + ending).lstrip(),
-        text=append_diffs("", outline.diffs, limit).strip(),
+        title=truncate_with_hash(layout.headline.text, NAME_LIMIT),
+        summary=(format_overview(layout, limit - len(ending)) + ending).lstrip(),
+        text=append_diffs("", layout.diffs, limit).strip(),
         conclusion=report.conclusion,
-        annotations=make_annotations(outline.targets, report.files),
+        annotations=make_annotations(layout.targets, report.files),
         url=_choose_page(report),
     )
 

@@ -8,6 +8,7 @@ from foretell.model.commit import CommitReport, InventoryAnswers
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import format_diff_lines
+from foretell.report.layout import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -28,7 +29,6 @@ from foretell.report.markdown.truncation import (
     append_diffs_within_limit,
     join_lines_within_limit,
 )
-from foretell.report.outline import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, Outline
 from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
@@ -49,19 +49,19 @@ def format_commit_comment(
     `footer` is Markdown that says where to find the full report. It's shown only if not everything
     fits. `has_hashes` adds the hashes for `foretell apply --expect-plan`.
     """
-    outline = Outline(report)
-    approvals = format_approvals(outline.targets, limit // 3) if has_hashes else ""
-    headline = f"### Foretell: {format_text(outline.headline.text)}"
-    ending = f"\n{format_ending(outline, limit // 16)}\n"
+    layout = ReportLayout(report)
+    approvals = format_approvals(layout.targets, limit // 3) if has_hashes else ""
+    headline = f"### Foretell: {format_text(layout.headline.text)}"
+    ending = f"\n{format_ending(layout, limit // 16)}\n"
     if steps := format_next_steps(next_steps, limit // 8):
         ending = f"\n{steps}\n{ending}"
     limit -= len(approvals) + len(ending)
-    folded, open_diffs = outline.diffs, _format_open_diffs(outline.diffs)
+    folded, open_diffs = layout.diffs, _format_open_diffs(layout.diffs)
     if open_diffs and len(open_diffs) <= limit // 8:
         folded = [group for group in folded if group.is_collapsed]
     else:
         open_diffs = ""
-    overview = format_overview(outline, (limit - len(headline)) * 3 // 4, open_diffs)
+    overview = format_overview(layout, (limit - len(headline)) * 3 // 4, open_diffs)
     text = "\n\n".join(filter(None, (headline, overview)))
     return abbreviate_plan_hashes(append_diffs(text, folded, limit, footer) + ending) + approvals
 
@@ -72,16 +72,16 @@ def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str
     return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=len(diffs) > 2)
 
 
-def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
+def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:
     """Return what stands between the headline and the folded diffs, in `budget` characters."""
-    parts = [format_finding_lines(outline.alerts, budget * 5 // 6, outline.report.files_url)]
+    parts = [format_finding_lines(layout.alerts, budget * 5 // 6, layout.report.files_url)]
     # Open diffs already show what changes, unless it differs between places.
-    lists_changes = outline.has_table or not (open_diffs and outline.diffs_show_all_values)
-    changes = _format_changes(outline, budget // 6) if lists_changes else ""
-    effects = " ".join(map(format_text, outline.list_effects(lists_changes=lists_changes)))
-    links = _format_page_links(outline.report)
-    folded = _format_folded_names(outline, budget // 12)
-    undeployed = format_finding_lines(outline.undeployed_notes, budget // 12)
+    lists_changes = layout.has_table or not (open_diffs and layout.diffs_show_all_values)
+    changes = _format_changes(layout, budget // 6) if lists_changes else ""
+    effects = " ".join(map(format_text, layout.list_effects(lists_changes=lists_changes)))
+    links = _format_page_links(layout.report)
+    folded = _format_folded_names(layout, budget // 12)
+    undeployed = format_finding_lines(layout.undeployed_notes, budget // 12)
     for part in (effects, changes, open_diffs, *folded, undeployed, links):
         # The open diffs are nowhere else, so they keep their room.
         if part is open_diffs or len("\n\n".join([*parts, part, open_diffs])) <= budget:
@@ -89,19 +89,19 @@ def format_overview(outline: Outline, budget: int, open_diffs: str = "") -> str:
     return "\n\n".join(filter(None, parts))
 
 
-def format_ending(outline: Outline, budget: int) -> str:
+def format_ending(layout: ReportLayout, budget: int) -> str:
     """Return "About this plan", the settings to paste, and the last line in small print.
 
     Each of the first two has at most `budget` characters.
     """
-    about = format_about(outline.list_preexisting_facts(), budget)
-    if answers := outline.report.answers:
+    about = format_about(layout.list_preexisting_facts(), budget)
+    if answers := layout.report.answers:
         block, end = _format_answers(answers, budget), "</details>\n\n"
         if about and not answers.is_needed:
             about = f"{about.removesuffix(end)}{block}\n\n{end}"
         else:
             about += f"<details>\n<summary>Settings that answer this</summary>\n\n{block}\n\n{end}"
-    return f"{about}<sub>{escape_inline(outline.format_footer())}</sub>"
+    return f"{about}<sub>{escape_inline(layout.format_footer())}</sub>"
 
 
 def _format_answers(answers: InventoryAnswers, budget: int) -> str:
@@ -116,11 +116,11 @@ def _format_answers(answers: InventoryAnswers, budget: int) -> str:
     return f"{advice}\n\n{format_code_block(answers.text, 'yaml')}"
 
 
-def _format_changes(outline: Outline, budget: int) -> str:
+def _format_changes(layout: ReportLayout, budget: int) -> str:
     """Return the table, or a list if all places get the same changes."""
-    if outline.has_table:
-        return format_rows(CHANGE_AND_PLACE_COLUMNS, outline.changes, budget)
-    sentences = [format_text(row.sentence) for row in outline.changes[:MAX_ITEMS]]
+    if layout.has_table:
+        return format_rows(CHANGE_AND_PLACE_COLUMNS, layout.changes, budget)
+    sentences = [format_text(row.sentence) for row in layout.changes[:MAX_ITEMS]]
     if len(sentences) == 1:
         return f"{sentences[0]}."
     items = {index: f"- {sentence}." for index, sentence in enumerate(sentences)}
@@ -128,13 +128,13 @@ def _format_changes(outline: Outline, budget: int) -> str:
     def describe_omitted(count: int) -> str:
         return f"- The diffs show {format_count(count, 'other change')}."
 
-    total = len(outline.changes)
+    total = len(layout.changes)
     return join_lines_within_limit("", items, budget, total, describe_omitted).lstrip()
 
 
-def _format_folded_names(outline: Outline, budget: int) -> tuple[str, str]:
-    deleted, places = outline.list_deleted_with_application(), outline.list_counted_places()
-    other = "other " if any(line.tone == "denied" for line in outline.alerts) else ""
+def _format_folded_names(layout: ReportLayout, budget: int) -> tuple[str, str]:
+    deleted, places = layout.list_deleted_with_application(), layout.list_counted_places()
+    other = "other " if any(line.tone == "denied" for line in layout.alerts) else ""
     count = format_count(len(deleted), f"{other}object is", f"{other}objects are")
     return (
         format_folded_list(f"{count} deleted", deleted, budget),

@@ -66,7 +66,7 @@ CHANGE_AND_PLACE_COLUMNS: tuple[Column[ChangeAndPlace], ...] = (
 )
 
 
-class Outline:
+class ReportLayout:
     """The parts of a report, as plain text with code in backticks.
 
     Attributes:

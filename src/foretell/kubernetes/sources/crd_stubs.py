@@ -18,10 +18,10 @@ T = TypeVar("T", YamlDocument, RenderedObject)
 _MIN_CHARACTERS = 10_000
 
 
-def make_outline(item: T) -> T:
+def make_crd_stub(item: T) -> T:
     """Return a large CRD with a digest in place of each schema, and any other object as it is.
 
-    Two outlines are equal only if their objects are.
+    Two CRD stubs are equal only if their objects are.
     """
     if not item.value or len(item.text) < _MIN_CHARACTERS:
         return item
