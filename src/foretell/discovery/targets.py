@@ -40,7 +40,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import AppListModel, DiscoveryModel, StackListModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
-from foretell.model.names import DEFAULTS_PLACE, TargetNames
+from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
 from foretell.text.globs import matches_any
 from foretell.text.nested import get_field
 from foretell.text.paths import list_parents
@@ -536,10 +536,10 @@ def _name_targets(targets: Sequence[DiscoveredTarget], repository: str) -> list[
     def fill_in(target: DiscoveredTarget) -> DiscoveredTarget:
         slug = make_slug(target.deployment or repository)
         is_first_tool = target.tool is min(tools_by_slug[slug], key=list(Tool).index)
-        place = target.resource or target.environment
-        if target.is_beside_values_files and not (place or target.is_declared):
-            place = DEFAULTS_PLACE
-        names = TargetNames(slug, place and shorten(place), target.has_declared_name)
+        destination = target.resource or target.environment
+        if target.is_beside_values_files and not (destination or target.is_declared):
+            destination = DEFAULTS_DESTINATION
+        names = TargetNames(slug, destination and shorten(destination), target.has_declared_name)
         return replace(
             target,
             report_names=None if target.tool is Tool.TERRAFORM else names,

@@ -5,8 +5,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-_APPLICATION, _PLACE, _DECLARED = "foretell/application", "foretell/place", "foretell/declared"
-DEFAULTS_PLACE: Final = "defaults"
+_APPLICATION, _DESTINATION, _DECLARED = (
+    "foretell/application",
+    "foretell/place",
+    "foretell/declared",
+)
+DEFAULTS_DESTINATION: Final = "defaults"
 """The destination of a chart's defaults, if its values files have their own."""
 _COLLECTION: Final = re.compile(
     r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
@@ -19,26 +23,26 @@ _COLLECTION: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class TargetNames:
-    """A target's application, and its cluster or environment. `place` is "" if nothing names one.
+    """A target's application, and its cluster or environment. An unnamed `destination` is "".
 
     If it `is_declared`, the inventory has named the application, so its objects don't rename it.
     """
 
     application: str
-    place: str
+    destination: str
     is_declared: bool = False
 
     def to_metadata(self) -> dict[str, str]:
         """Return the entries for a resource's metadata."""
         declared = {_DECLARED: "true"} if self.is_declared else {}
-        return {_APPLICATION: self.application, _PLACE: self.place, **declared}
+        return {_APPLICATION: self.application, _DESTINATION: self.destination, **declared}
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> "TargetNames | None":
         """Return the names of a resource, or None if it wasn't discovered."""
         if _APPLICATION not in metadata:
             return None
-        return cls(metadata[_APPLICATION], metadata.get(_PLACE, ""), _DECLARED in metadata)
+        return cls(metadata[_APPLICATION], metadata.get(_DESTINATION, ""), _DECLARED in metadata)
 
 
 def is_collection(name: str) -> bool:

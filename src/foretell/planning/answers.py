@@ -98,13 +98,13 @@ def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Ans
 
 def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Answer]:
     """No setting makes a deployer follow this revision, but its path can be planned without it."""
-    place = rollup.names.place if rollup.names else ""
+    destination = rollup.names.destination if rollup.names else ""
     for use in rollup.uses:
         if not use.is_replaced_by_listing:
             continue
         if use.deployer and use.files and use.paths and "{{" not in "".join(use.paths):
             path, *others = use.paths
-            line: dict[str, Any] = {"environments": [place or UNNAMED_ENVIRONMENT]}
+            line: dict[str, Any] = {"environments": [destination or UNNAMED_ENVIRONMENT]}
             if use.namespace:
                 line["namespace"] = use.namespace
             if files := [name for name in others if name.endswith((".yaml", ".yml"))]:

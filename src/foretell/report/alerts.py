@@ -14,6 +14,7 @@ from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scal
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
+from foretell.report.destinations import Destinations, format_code
 from foretell.report.diagnostics import explain_diagnostic, list_open_diagnostics
 from foretell.report.edits import has_render_finding
 from foretell.report.findings import (
@@ -24,7 +25,6 @@ from foretell.report.findings import (
     name_finding_object,
     sort_lines,
 )
-from foretell.report.places import Places, format_code
 from foretell.report.rows import RuleNote, find_denials, find_errored_rules, find_warnings
 from foretell.report.sentences import join_objects, name_objects, reword_titles
 from foretell.text.wording import join_with_and
@@ -43,7 +43,7 @@ _KEEPS_ITS_DATA = ("StatefulSet", "PersistentVolumeClaim")
 
 def list_alerts(
     targets: Sequence[TargetRollup],
-    places: Places,
+    destinations: Destinations,
     files: Sequence[ChangedFile] = (),
     removed_applications: Container[str] = (),
 ) -> list[FindingLine]:
@@ -51,12 +51,12 @@ def list_alerts(
 
     Of the `removed_applications`, only the deletions that lose data are listed.
     """
-    lines = list_finding_lines(targets, places, files)
-    lines += _list_verdicts(targets, places)
-    lines += _list_errors(targets, places)
-    lines += _list_deletions(targets, places, removed_applications)
-    lines += _list_diagnostics(targets, places)
-    lines += _list_notes(targets, places)
+    lines = list_finding_lines(targets, destinations, files)
+    lines += _list_verdicts(targets, destinations)
+    lines += _list_errors(targets, destinations)
+    lines += _list_deletions(targets, destinations, removed_applications)
+    lines += _list_diagnostics(targets, destinations)
+    lines += _list_notes(targets, destinations)
     return sort_lines(line for line in lines if line.label != NOT_CHECKED)
 
 
@@ -102,24 +102,28 @@ def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
     return any(x.check == Check.LOST_DATA and x.object == change.title for x in findings)
 
 
-def _list_verdicts(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+def _list_verdicts(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
     for find in (find_denials, find_errored_rules, find_warnings):
         targets_by_note = defaultdict[RuleNote, list[TargetRollup]](list)
         for rollup in targets:
             for note in find(rollup):
                 targets_by_note[note].append(rollup)
         for note, found in targets_by_note.items():
-            place, rule = places.locate_applications(found), format_code(note.subject)
+            destination, rule = destinations.locate_applications(found), format_code(note.subject)
             severity = Severity.BREAKS if note.severity == "warning" else Severity.FAILS
             if find is find_errored_rules:
-                text = f"{place}: the rule {rule} can't be evaluated: {note.message}"
+                text = f"{destination}: the rule {rule} can't be evaluated: {note.message}"
                 yield FindingLine(severity, "Error", text)
             else:
                 label = "Denied" if find is find_denials else "Warning"
-                yield FindingLine(severity, label, f"{place} by {rule}: {note.message}")
+                yield FindingLine(severity, label, f"{destination} by {rule}: {note.message}")
 
 
-def _list_errors(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+def _list_errors(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
     kinds = {
         Status.ERRORED: (Severity.FAILS, "Error"),
         Status.UNSUPPORTED: (Severity.NOTE, "Not supported"),
@@ -130,13 +134,15 @@ def _list_errors(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fi
             if agent.status in kinds and agent.invocation.message:
                 targets_by_message[agent.status, agent.invocation.message].append(rollup)
     for (status, message), found in targets_by_message.items():
-        yield FindingLine(*kinds[status], f"{places.locate_applications(found)}: {message}")
+        yield FindingLine(*kinds[status], f"{destinations.locate_applications(found)}: {message}")
 
 
 def _list_deletions(
-    targets: Sequence[TargetRollup], places: Places, removed_applications: Container[str]
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+    removed_applications: Container[str],
 ) -> Iterator[FindingLine]:
-    """Yield a line for each group of objects that share their fate and their places."""
+    """Yield a line for each group of objects that share their fate and their destinations."""
     targets_by_fate = defaultdict[tuple[FindingLine, str, str], list[TargetRollup]](list)
     for rollup in targets:
         # If the list is cut, a thousand ConfigMaps must not displace the one NetworkPolicy.
@@ -148,23 +154,25 @@ def _list_deletions(
             is_expected = (
                 line
                 and line.label == "Deletes"
-                and places.name_application(rollup, change) in removed_applications
+                and destinations.name_application(rollup, change) in removed_applications
             )
             if line and not is_expected:
                 targets_by_fate[line, name, change.name].append(rollup)  # `name` may be cut
     names_by_line = defaultdict[tuple[FindingLine, str], list[str]](list)
     for (line, name, _), found in targets_by_fate.items():
-        names_by_line[line, places.locate_object(found)].append(name)
-    for (line, place), names in names_by_line.items():
+        names_by_line[line, destinations.locate_object(found)].append(name)
+    for (line, destination), names in names_by_line.items():
         if line.severity is Severity.NOTE:
-            yield line._replace(text=f"{place}: {join_objects(names, _MAX_KEPT_NAMES)}{line.text}")
+            yield line._replace(
+                text=f"{destination}: {join_objects(names, _MAX_KEPT_NAMES)}{line.text}"
+            )
             continue
         # A line that is too long would be cut, and its last objects would be lost.
         has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
         size = 1 if line.label == LOSES_DATA or has_long_name else _OBJECTS_PER_LINE
         for start in range(0, len(names), size):
             objects = join_with_and(names[start : start + size])
-            yield line._replace(text=f"{place}: {objects}{line.text}")
+            yield line._replace(text=f"{destination}: {objects}{line.text}")
 
 
 def _describe_fate(
@@ -191,7 +199,9 @@ def _describe_fate(
     return FindingLine(severity, "Replaces" if is_replaced else "Deletes", "", note)
 
 
-def _list_diagnostics(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+def _list_diagnostics(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
     """Yield the diagnostics and the assumptions that this change causes."""
     targets_by_diagnostic = defaultdict[Diagnostic, list[TargetRollup]](list)
     subjects = defaultdict[Diagnostic, dict[str, None]](dict)
@@ -216,13 +226,15 @@ def _list_diagnostics(targets: Sequence[TargetRollup], places: Places) -> Iterat
             severity, label = Severity.FAILS, "Error"
         elif diagnostic.reason is Reason.REPAIRED:
             severity, label = Severity.NOTE, "Repaired"
-        where = places.locate_applications(found)
+        where = destinations.locate_applications(found)
         if names := list(subjects[diagnostic]):
-            where = f" for {join_objects(names)}{places.locate(found)}"
+            where = f" for {join_objects(names)}{destinations.locate(found)}"
         yield FindingLine(severity, label, f"{where}: {explain_diagnostic(diagnostic)}")
 
 
-def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[FindingLine]:
+def _list_notes(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
     """Yield the agents' notes. If no diagnostic explains an unknown result, its notes have to."""
     targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
     for rollup in targets:
@@ -232,7 +244,7 @@ def _list_notes(targets: Sequence[TargetRollup], places: Places) -> Iterator[Fin
                 for line in _list_agent_notes(agent.invocation):
                     targets_by_note[is_unexplained, line].append(rollup)
     for (is_unexplained, line), found in targets_by_note.items():
-        text = f"{places.locate_applications(found)}: {reword_titles(line)}"
+        text = f"{destinations.locate_applications(found)}: {reword_titles(line)}"
         if is_unexplained:
             yield FindingLine(Severity.BREAKS, "Unknown", text)
         else:

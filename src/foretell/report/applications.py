@@ -8,8 +8,8 @@ from foretell.model.commit import ChangedFile
 from foretell.model.result import Effect, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
+from foretell.report.destinations import Destinations
 from foretell.report.edits import Edit
-from foretell.report.places import Places
 from foretell.report.updates import (
     Update,
     list_chart_updates,
@@ -26,7 +26,7 @@ _STANDS_FOR_APPLICATION = frozenset(
 
 @dataclass(eq=False)
 class ApplicationChange:
-    """What changes in one application, in all places.
+    """What changes in one application, in all destinations.
 
     `changes` has each distinct change once. `telling_changes` lacks those that only cause others.
     """
@@ -71,12 +71,12 @@ class ApplicationChange:
 
     @property
     def is_added(self) -> bool:
-        """Whether it's new in all places where it changes."""
+        """Whether it's new in all destinations where it changes."""
         return self._comes_or_goes("new", Effect.CREATED)
 
     @property
     def is_removed(self) -> bool:
-        """Whether it's deleted in all places where it changes."""
+        """Whether it's deleted in all destinations where it changes."""
         return self._comes_or_goes("removed", Effect.DELETED)
 
     def _comes_or_goes(self, target_change: str, effect: Effect) -> bool:
@@ -93,7 +93,7 @@ class ApplicationChange:
 
 
 def list_applications(
-    edits: Sequence[Edit], places: Places, files: Sequence[ChangedFile] = ()
+    edits: Sequence[Edit], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[ApplicationChange]:
     """Return the applications that change, those with the most dangerous change first."""
     applications: dict[str, ApplicationChange] = {}
@@ -105,7 +105,7 @@ def list_applications(
         changes: Sequence[ResourceChange | None] = objects or edit.telling_changes or [None]
         for rollup in edit.targets:
             for change in changes:
-                name = places.name_application(rollup, change)
+                name = destinations.name_application(rollup, change)
                 application = applications.setdefault(name, ApplicationChange(name))
                 if not application.targets or application.targets[-1] is not rollup:
                     application.targets.append(rollup)

@@ -5,13 +5,13 @@ from collections.abc import Sequence
 
 from foretell.model.revision import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
-from foretell.report.places import Places, quote_name
+from foretell.report.destinations import Destinations, quote_name
 from foretell.text.wording import format_count, join_with_and
 
 _MAX_BASELINES = 4
 
 
-def describe_baselines(targets: Sequence[TargetRollup], places: Places) -> str:
+def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinations) -> str:
     """Return words to follow "compared with", such as `the deployed version 1.8.2`, or "".
 
     If the targets run different versions, each has its places.
@@ -24,8 +24,8 @@ def describe_baselines(targets: Sequence[TargetRollup], places: Places) -> str:
                 targets_by_name[compared.baseline, _name_baseline(compared)].append(rollup)
     phrases = []
     for (baseline, name), members in list(targets_by_name.items())[:_MAX_BASELINES]:
-        needs_place = baseline is Baseline.DEPLOYED and len(targets_by_name) > 1
-        phrases.append(f"{name} ({places.describe(members)})" if needs_place else name)
+        needs_destination = baseline is Baseline.DEPLOYED and len(targets_by_name) > 1
+        phrases.append(f"{name} ({destinations.describe(members)})" if needs_destination else name)
     if count := len(targets_by_name) - len(phrases):
         phrases.append(format_count(count, "other version"))
     return join_with_and(phrases)

@@ -16,11 +16,11 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import Summary, describe_changes, summarize
 from foretell.model.verdict import judge_findings
+from foretell.report.destinations import Destinations
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
 from foretell.report.edits import Edit, count_images, group_edits
 from foretell.report.findings import FindingLine, list_finding_lines
-from foretell.report.places import Places
 from foretell.report.rows import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
@@ -44,7 +44,7 @@ class TargetReport:
 
     @property
     def finding_lines(self) -> list[FindingLine]:
-        return list_finding_lines([self.target], Places([self.target]))
+        return list_finding_lines([self.target], Destinations([self.target]))
 
     @property
     def headline(self) -> str:

@@ -9,7 +9,7 @@ from foretell.model.finding import Check, Finding, Severity, is_preexisting_limi
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
-from foretell.report.places import Places
+from foretell.report.destinations import Destinations
 from foretell.report.sentences import join_objects, reword_titles
 from foretell.text.wording import format_count
 
@@ -59,7 +59,7 @@ def split_code(text: str) -> list[tuple[str, bool]]:
 
 
 def list_finding_lines(
-    targets: Sequence[TargetRollup], places: Places, files: Sequence[ChangedFile] = ()
+    targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
     targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
@@ -74,13 +74,15 @@ def list_finding_lines(
             own_causes = tuple(causes.get(finding.message, ())[:_MAX_CAUSES])
             targets_by_line[line._replace(causes=own_causes)].append(rollup)
     lines = [
-        line._replace(text=places.locate_object(found) + line.text)
+        line._replace(text=destinations.locate_object(found) + line.text)
         for line, found in targets_by_line.items()
     ]
     if restarting:
-        place = places.locate([rollup for found in restarting.values() for rollup in found])
+        destination = destinations.locate(
+            [rollup for found in restarting.values() for rollup in found]
+        )
         names = sorted(restarting, key=lambda name: not name.startswith("StatefulSet"))
-        lines.append(FindingLine(Severity.NOTE, RESTARTS, f"{place}: {join_objects(names)}"))
+        lines.append(FindingLine(Severity.NOTE, RESTARTS, f"{destination}: {join_objects(names)}"))
     return sort_lines(_limit_lines(lines))
 
 

@@ -27,17 +27,17 @@ from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
 from foretell.report.alerts import loses_data
 from foretell.report.applications import ApplicationChange
-from foretell.report.diagnostics import name_cause
-from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
-from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
-from foretell.report.places import (
-    Places,
+from foretell.report.destinations import (
+    Destinations,
     format_code,
     is_stack,
     join_applications,
     quote_change,
     quote_name,
 )
+from foretell.report.diagnostics import name_cause
+from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
+from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.report.sentences import format_update, is_named_by, name_field
 from foretell.report.updates import Update, find_new_versions, list_other_fields
 from foretell.text.diff.fields import FieldAction
@@ -83,13 +83,13 @@ class DisplayStatus(StrEnum):
 class Headline(NamedTuple):
     """A clause without a period. Names that aren't plain words are in backticks.
 
-    The last three fields say what the text mentions, so that the report needn't repeat it. `place`
-    is a phrase from `Places.locate`, and `new_value` is what follows an arrow.
+    The last three fields say what the text mentions, so that the report needn't repeat it.
+    `destination` is a phrase from `Destinations.locate`, and `new_value` is what follows an arrow.
     """
 
     text: str
     status: DisplayStatus = DisplayStatus.CHANGED
-    place: str = ""
+    destination: str = ""
     new_value: str = ""
     names_removal: bool = False
 
@@ -151,14 +151,14 @@ def _describe_no_change(summary: Summary) -> Headline:
 
 
 def write_headline(
-    report: CommitReport, places: Places, applications: Sequence[ApplicationChange]
+    report: CommitReport, destinations: Destinations, applications: Sequence[ApplicationChange]
 ) -> Headline:
     """Return the first line of a commit's report, or of a plan's page."""
     if len(report.plans) == 1 and (plan := report.plans[0]).status is not PlanStatus.COMPLETED:
         return summarize_plan(plan.status, plan.reason, plan.summary)
     if report.is_computing:
         return summarize_plan(PlanStatus.COMPUTING, None, report.summary)
-    return _Writer(report, places, applications).write()
+    return _Writer(report, destinations, applications).write()
 
 
 def changes_immutable_field(target: TargetRollup) -> bool:
@@ -179,9 +179,12 @@ _Hit = tuple[TargetRollup, ResourceChange | None]
 
 class _Writer:
     def __init__(
-        self, report: CommitReport, places: Places, applications: Sequence[ApplicationChange]
+        self,
+        report: CommitReport,
+        destinations: Destinations,
+        applications: Sequence[ApplicationChange],
     ) -> None:
-        self._report, self._places, self._applications = report, places, applications
+        self._report, self._destinations, self._applications = report, destinations, applications
         self._targets = [
             rollup for rollup in report.targets if rollup.is_affected and not rollup.is_undeployed
         ]
@@ -199,7 +202,7 @@ class _Writer:
             suffix = " (partly unknown)" if diagnostic else ""
         return headline.append(suffix)
 
-    # Subjects and places
+    # Subjects and destinations
 
     def _join(self, names: Iterable[str], targets: Sequence[TargetRollup]) -> tuple[str, bool]:
         """Return the applications as the subject of a clause, and whether they are several."""
@@ -211,16 +214,16 @@ class _Writer:
         names = []
         for rollup, change in hits:
             if change:
-                names.append(self._places.name_application(rollup, change))
+                names.append(self._destinations.name_application(rollup, change))
             else:
-                names += self._places.name_applications([rollup])
+                names += self._destinations.name_applications([rollup])
         return self._join(names, [rollup for rollup, _ in hits])
 
     def _locate(
         self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
     ) -> Headline:
-        place = self._places.locate(targets, preposition=preposition)
-        return headline.append(place)._replace(place=place)
+        destination = self._destinations.locate(targets, preposition=preposition)
+        return headline.append(destination)._replace(destination=destination)
 
     def _say(self, hits: Sequence[_Hit], singular: str, plural: str = "") -> Headline:
         """Return "web VERB on staging"."""
@@ -286,14 +289,16 @@ class _Writer:
             return
         losses.sort(key=lambda loss: loss[1].kind in ("Namespace", "CustomResourceDefinition"))
         rollup, change = losses[0]
-        name = self._places.name_application(rollup, change)
+        name = self._destinations.name_application(rollup, change)
         if removed := self._list_removed_with(name):
             headline = self._describe_removal(removed)
             if change.kind != "Namespace":
                 headline = headline.append(f", with {'their' if removed[1:] else 'its'} data")
             names = {application.name for application in removed}
             others = {
-                y.short_title for x, y in losses if self._places.name_application(x, y) not in names
+                y.short_title
+                for x, y in losses
+                if self._destinations.name_application(x, y) not in names
             }
         else:
             kind = qualify_kind(change)
@@ -367,7 +372,7 @@ class _Writer:
         return headline.append(self._mention_privileges()).with_status(status)
 
     def _list_applications(self, hits: Sequence[_Hit]) -> list[ApplicationChange]:
-        names = {self._places.name_application(*hit) for hit in hits}
+        names = {self._destinations.name_application(*hit) for hit in hits}
         return [application for application in self._applications if application.name in names]
 
     def _describe_subject(
@@ -378,10 +383,10 @@ class _Writer:
 
     def _describe_removal(self, removed: Sequence[ApplicationChange]) -> Headline:
         subject, is_plural, targets = self._describe_subject(removed)
-        # The alerts below name the places, so three are already counted.
-        place = self._places.locate(targets, limit=2, preposition="from")
-        text = f"{subject} {'are' if is_plural else 'is'} removed{place}"
-        return Headline(text, DisplayStatus.DELETES, place, names_removal=True)
+        # The alerts below name the destinations, so three are already counted.
+        destination = self._destinations.locate(targets, limit=2, preposition="from")
+        text = f"{subject} {'are' if is_plural else 'is'} removed{destination}"
+        return Headline(text, DisplayStatus.DELETES, destination, names_removal=True)
 
     def _mention_privileges(self) -> str:
         has_more = any(finding.check in PRIVILEGE_CHECKS for _, finding in self._list_findings())
@@ -409,7 +414,7 @@ class _Writer:
             for application, update in updates.items():
                 others = application.charts or application.images
                 has_others |= any(other.new != update.new for other in others)
-        elsewhere = self._places.locate(self._list_rest(targets), preposition="also on")
+        elsewhere = self._destinations.locate(self._list_rest(targets), preposition="also on")
         ending = _AND_MORE + elsewhere if has_others else ""
         return headline.append(self._mention_privileges() or ending)
 
@@ -436,21 +441,21 @@ class _Writer:
     def _find_bigger_news(
         self, updated: Sequence[TargetRollup], versions: NewVersions
     ) -> list[_Hit]:
-        """Return the real changes in places that are closer to production than the new version."""
-        stage = max(map(_rank_place, updated))
+        """Return the real changes in destinations closer to production than the new version."""
+        stage = max(map(_rank_destination, updated))
         return [
             (rollup, change)
             for rollup in self._list_rest(updated)
-            if _rank_place(rollup) > stage
+            if _rank_destination(rollup) > stage
             for change in rollup.resources
             if rank_by_risk(change) < MINOR_RANK and _has_other_news(change, versions)
         ]
 
     def _list_rest(self, named: Sequence[TargetRollup]) -> list[TargetRollup]:
-        """Return the targets that change in other places than the named ones."""
-        places = set(self._places.list_names(named))
+        """Return the targets that change in other destinations than the named ones."""
+        destinations = set(self._destinations.list_names(named))
         changed = (rollup for item in self._applications for rollup in item.targets)
-        return [x for x in changed if places.isdisjoint(self._places.list_names([x]))]
+        return [x for x in changed if destinations.isdisjoint(self._destinations.list_names([x]))]
 
     def _describe_one_field(self) -> Headline | None:
         """Return "orders: replicas 2 → 3 on prod" if that is all, or None."""
@@ -514,7 +519,7 @@ def _is_repaired(rollup: TargetRollup) -> bool:
     return any(diagnostic.reason is Reason.REPAIRED for diagnostic in rollup.diagnostics)
 
 
-def _rank_place(rollup: TargetRollup) -> int:
+def _rank_destination(rollup: TargetRollup) -> int:
     """Return a number that is highest for production, and 0 if the names don't tell."""
     target = rollup.target
     return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0

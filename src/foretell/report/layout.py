@@ -19,6 +19,7 @@ from foretell.model.summary import TargetCategory, describe_changes
 from foretell.report.alerts import list_alerts, list_preexisting_facts, loses_data
 from foretell.report.applications import list_applications
 from foretell.report.baselines import describe_baselines
+from foretell.report.destinations import Destinations, Scopes, is_stack, quote_name
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import SharedChange, describe_inputs, group_edits, list_shared_changes
 from foretell.report.files import describe_files, list_commit_notices
@@ -30,7 +31,6 @@ from foretell.report.findings import (
     sort_lines,
 )
 from foretell.report.headline import write_headline
-from foretell.report.places import Places, Scopes, is_stack, quote_name
 from foretell.report.rows import Cell, CellPart, Column, Style
 from foretell.report.sentences import (
     Predicate,
@@ -52,15 +52,15 @@ MAX_ITEMS = 20
 """The maximum length of a list, such as that of the files that aren't covered."""
 
 
-class ChangeAndPlace(NamedTuple):
-    """A row of the table: one distinct change, and all places that get it."""
+class ChangeAndDestination(NamedTuple):
+    """A row of the table: one distinct change, and all destinations that get it."""
 
     sentence: str
     where: str
     targets: Sequence[TargetRollup]
 
 
-CHANGE_AND_PLACE_COLUMNS: tuple[Column[ChangeAndPlace], ...] = (
+CHANGE_AND_DESTINATION_COLUMNS: tuple[Column[ChangeAndDestination], ...] = (
     Column("Change", lambda row: Cell([CellPart(row.sentence, Style.SENTENCE)])),
     Column("Where", lambda row: Cell([CellPart(row.where, Style.SENTENCE)])),
 )
@@ -80,40 +80,46 @@ class ReportLayout:
         affected = select_affected(report.targets)
         self.targets = [rollup for rollup in affected if not rollup.is_undeployed]
         self.undeployed = group_edits([rollup for rollup in affected if rollup.is_undeployed])
-        self.places = Places(report.targets, report.title if len(report.plans) == 1 else "")
+        self.destinations = Destinations(
+            report.targets, report.title if len(report.plans) == 1 else ""
+        )
         self.edits = group_edits(self.targets)
-        self._applications = list_applications(self.edits, self.places, report.files)
+        self._applications = list_applications(self.edits, self.destinations, report.files)
         self._removed = {item.name for item in self._applications if item.is_removed}
         self._versions = find_new_versions(
             entry.change for entry in list_shared_changes(self.edits)
         )
-        self.headline = write_headline(report, self.places, self._applications)
+        self.headline = write_headline(report, self.destinations, self._applications)
 
     # Alerts
 
     @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, denials, errors, deletions, diagnostics and notes, most urgent first."""
-        lines = list_alerts(self.targets, self.places, self.report.files, self._removed)
+        lines = list_alerts(self.targets, self.destinations, self.report.files, self._removed)
         # Sentences of their own, or the rows, say what restarts.
         lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
-        return self._name_places_once(sort_lines([*lines, *self._list_notices()]))
+        return self._name_destinations_once(sort_lines([*lines, *self._list_notices()]))
 
     @cached_property
     def undeployed_notes(self) -> list[FindingLine]:
         """The lines about lagging targets, which follow the pull request's own changes."""
-        return list_undeployed_notes(self.undeployed, self.places)
+        return list_undeployed_notes(self.undeployed, self.destinations)
 
-    def _name_places_once(self, lines: list[FindingLine]) -> list[FindingLine]:
-        """If all alerts are about all places that change, only the first mention lists them."""
-        place = self.places.locate(self._changed)
+    def _name_destinations_once(self, lines: list[FindingLine]) -> list[FindingLine]:
+        """If all alerts concern all changed destinations, only the first mention lists them."""
+        destination = self.destinations.locate(self._changed)
         located = [line for line in lines if line.text.startswith(" on ")]
-        is_list = len(self.places.list_names(self._changed)) > 1
-        if not (is_list and place and all(line.text.startswith(f"{place}:") for line in located)):
+        is_list = len(self.destinations.list_names(self._changed)) > 1
+        if not (
+            is_list
+            and destination
+            and all(line.text.startswith(f"{destination}:") for line in located)
+        ):
             return lines
-        repeating = set(located if place == self.headline.place else located[1:])
+        repeating = set(located if destination == self.headline.destination else located[1:])
         return [
-            line._replace(text=line.text.removeprefix(place)) if line in repeating else line
+            line._replace(text=line.text.removeprefix(destination)) if line in repeating else line
             for line in lines
         ]
 
@@ -125,15 +131,15 @@ class ReportLayout:
             is_unexplained = first.has_changes is None and not (has_message or first.diagnostics)
             if is_unexplained or not first.settled:
                 severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
-                text = f" on {self.places.describe(edit.targets)}"
+                text = f" on {self.destinations.describe(edit.targets)}"
                 lines.append(
                     FindingLine(severity, describe_changes(first), text, describe_inputs(first))
                 )
         for application in self._applications:
             # The headline has the removal, unless a more urgent problem took its place.
             if application.is_removed and not self.headline.names_removal:
-                place = self.places.locate(application.targets, preposition="from")
-                text = f"{place}: {quote_name(application.name)}"
+                destination = self.destinations.locate(application.targets, preposition="from")
+                text = f"{destination}: {quote_name(application.name)}"
                 lines.append(FindingLine(Severity.BREAKS, "Removed", text))
         for line in list_commit_notices(self.report):
             items = line.items
@@ -149,7 +155,7 @@ class ReportLayout:
         names: dict[str, None] = {}
         for rollup in self.targets:
             for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
-                is_removed = self.places.name_application(rollup, change) in self._removed
+                is_removed = self.destinations.name_application(rollup, change) in self._removed
                 if is_removed and is_destructive(change) and not loses_data(rollup, change):
                     names[name] = None
         return list(names)
@@ -157,7 +163,7 @@ class ReportLayout:
     # Changes
 
     @cached_property
-    def changes(self) -> list[ChangeAndPlace]:
+    def changes(self) -> list[ChangeAndDestination]:
         """A row for each distinct change that no alert has, the most dangerous first."""
         targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
         ranks: dict[Predicate, float] = {}
@@ -169,24 +175,24 @@ class ReportLayout:
                     targets_by_fact[fact.subject, fact.predicate] += edit.targets
                     ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
 
-        # Objects share a row if the same happens to them in the same places.
+        # Objects share a row if the same happens to them in the same destinations.
         groups: dict[tuple[Predicate, Scopes], tuple[list[str], list[TargetRollup]]] = {}
         for (subject, predicate), targets in targets_by_fact.items():
-            key = predicate, self.places.list_scopes(targets)
+            key = predicate, self.destinations.list_scopes(targets)
             subjects, _ = groups.setdefault(key, ([], targets))
             subjects.append(subject)
         rows = []
         for key in sorted(groups, key=lambda key: (ranks[key[0]], -len(groups[key][1]))):
             subjects, targets = groups[key]
-            where = self.places.describe_scopes(targets)
-            rows.append(ChangeAndPlace(format_sentence(subjects, key[0]), where, targets))
+            where = self.destinations.describe_scopes(targets)
+            rows.append(ChangeAndDestination(format_sentence(subjects, key[0]), where, targets))
         return rows
 
     @cached_property
     def has_table(self) -> bool:
-        """Whether different places get different changes. Otherwise, the places are said once."""
-        everywhere = self.places.list_scopes(self._changed)
-        return any(self.places.list_scopes(row.targets) != everywhere for row in self.changes)
+        """Whether different destinations get different changes. Otherwise, they're named once."""
+        everywhere = self.destinations.list_scopes(self._changed)
+        return any(self.destinations.list_scopes(row.targets) != everywhere for row in self.changes)
 
     @cached_property
     def _changed(self) -> list[TargetRollup]:
@@ -208,14 +214,20 @@ class ReportLayout:
             sentences.append(
                 f"In {format_count(count, f'{other}object')}, only version labels change."
             )
-        place = self.places.locate(self._changed)
-        if self.changes and place and not (self.has_table or self._headline_has_all_places()):
-            sentences.insert(0, f"The changes below are{place}.")
+        destination = self.destinations.locate(self._changed)
+        if (
+            self.changes
+            and destination
+            and not (self.has_table or self._headline_has_all_destinations())
+        ):
+            sentences.insert(0, f"The changes below are{destination}.")
         return sentences
 
-    def _headline_has_all_places(self) -> bool:
+    def _headline_has_all_destinations(self) -> bool:
         for preposition in ("on", "to", "from"):
-            if self.headline.place == self.places.locate(self._changed, preposition=preposition):
+            if self.headline.destination == self.destinations.locate(
+                self._changed, preposition=preposition
+            ):
                 return True
         return False
 
@@ -243,9 +255,9 @@ class ReportLayout:
         sentences = []
         for (name, reason), targets in list(down.items())[:MAX_ITEMS]:
             restarting.pop(name, None)
-            place = self.places.locate(targets) if self.has_table else ""
+            destination = self.destinations.locate(targets) if self.has_table else ""
             sentences.append(
-                f"{name} restarts{place}, and is down while it does, because {reason}."
+                f"{name} restarts{destination}, and is down while it does, because {reason}."
             )
         if names := list(restarting):
             sentences.append(f"{join_objects(names)} {'restart' if names[1:] else 'restarts'}.")
@@ -256,23 +268,25 @@ class ReportLayout:
             return []
         count = len(self.report.files)
         start = f"{format_count(count, 'file')} changed, and " if count else ""
-        place = self.places.describe(self.targets)
-        is_plural = len(self.places.list_names(self.targets)) > 1
+        destination = self.destinations.describe(self.targets)
+        is_plural = len(self.destinations.list_names(self.targets)) > 1
         if all(map(is_stack, self.targets)):
-            sentence = f"{start}Terraform plans nothing on {place}."
+            sentence = f"{start}Terraform plans nothing on {destination}."
         else:
-            place = self.places.describe(self.targets, counts=True) if is_plural else place
+            destination = (
+                self.destinations.describe(self.targets, counts=True) if is_plural else destination
+            )
             verb = "render" if is_plural else "renders"
-            sentence = f"{start}{place} {verb} the same objects as before."
+            sentence = f"{start}{destination} {verb} the same objects as before."
         return [sentence if start else sentence.replace("all ", "All ", 1)]
 
-    def list_counted_places(self) -> list[str]:
-        """Return a line of names for each group of places that a row or the headline counts."""
+    def list_counted_destinations(self) -> list[str]:
+        """Return the names in each group of destinations that a row or the headline counts."""
         lines: dict[str, None] = {}
         for targets in (self._changed, *(row.targets for row in self.changes[:MAX_ITEMS])):
-            names = sorted(self.places.list_names(targets))
-            where = self.places.describe(targets, counts=True) if targets else ""
-            if self.places.is_counted(targets) and len(names) < self.places.count:
+            names = sorted(self.destinations.list_names(targets))
+            where = self.destinations.describe(targets, counts=True) if targets else ""
+            if self.destinations.is_counted(targets) and len(names) < self.destinations.count:
                 lines[f"{where}: {', '.join(map(quote_name, names))}"] = None
         return list(lines)
 
@@ -303,7 +317,7 @@ class ReportLayout:
         for group, title in zip(groups, titles, strict=True):
             targets = [rollup for entry in group.changes for rollup in entry.targets]
             if title_counts[title] > 1 or (self.has_table and len(groups) > MAX_ITEMS):
-                title += self.places.locate_object(targets).replace("`", "")
+                title += self.destinations.locate_object(targets).replace("`", "")
             is_collapsed = group.is_collapsed or self._only_repeats_versions(group.changes)
             diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
         return [*diffs, *list_undeployed_diffs(self.undeployed)]
@@ -345,7 +359,7 @@ class ReportLayout:
     @cached_property
     def baselines(self) -> str:
         """What the plan was compared with, or "" if that is unknown."""
-        return describe_baselines(self.report.targets, self.places)
+        return describe_baselines(self.report.targets, self.destinations)
 
     def format_footer(self) -> str:
         """Return the risk, the counts of what doesn't change, and the compared revisions."""
@@ -371,20 +385,22 @@ class ReportLayout:
         return " · ".join(filter(None, parts))
 
     def _count_unaffected(self, targets: Sequence[TargetRollup]) -> str:
-        """Count the other applications, or else the other places of the same ones."""
+        """Count the other applications, or else the other destinations of the same ones."""
         touched = [rollup for rollup in self.targets if rollup.has_changes is not False]
         count = len(self._name_all(targets) - self._name_all(touched))
         noun = "stack" if all(map(is_stack, targets)) else "application"
         if not count:
-            count = len({*self.places.list_names(targets)} - {*self.places.list_names(touched)})
-            noun = self.places.choose_noun(targets)
+            count = len(
+                {*self.destinations.list_names(targets)} - {*self.destinations.list_names(touched)}
+            )
+            noun = self.destinations.choose_noun(targets)
         other = "other " if self.targets else ""
         if not count:
             return ""
         return format_count(count, f"{other}{noun} is", f"{other}{noun}s are") + " unaffected"
 
     def _name_all(self, targets: Iterable[TargetRollup]) -> set[str]:
-        return {self.places.name_application(rollup) for rollup in targets}
+        return {self.destinations.name_application(rollup) for rollup in targets}
 
 
 def _is_only_a_name(change: ResourceChange) -> bool:

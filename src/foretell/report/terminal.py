@@ -17,7 +17,7 @@ from foretell.report.edits import (
     count_charts,
 )
 from foretell.report.findings import FindingLine
-from foretell.report.layout import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, ReportLayout
+from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.rows import (
     Cell,
     Column,
@@ -66,7 +66,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     print_diffs(console, layout.diffs, "json")
     deleted = layout.list_deleted_with_application()
     _print_list(console, "Deleted with the application:", deleted)
-    _print_list(console, "Where exactly:", layout.list_counted_places())
+    _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
     if answers := report.answers:
         console.print(
@@ -108,7 +108,7 @@ def _print_changes(console: Console, layout: ReportLayout) -> None:
         _print_wrapped(console, Text(escape_invisible(sentence)))
     if layout.has_table:
         console.print()
-        print_table(console, CHANGE_AND_PLACE_COLUMNS, rows)
+        print_table(console, CHANGE_AND_DESTINATION_COLUMNS, rows)
     if count := len(layout.changes) - len(rows):
         console.print(Text(f"The diffs above show {format_count(count, 'other change')}."))
 

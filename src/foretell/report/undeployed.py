@@ -4,18 +4,21 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.finding import Severity
+from foretell.report.destinations import Destinations
 from foretell.report.diagnostics import list_open_diagnostics
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import UNDEPLOYED, Edit
 from foretell.report.findings import FindingLine
-from foretell.report.places import Places
 
 
-def list_undeployed_notes(groups: Sequence[Edit], places: Places) -> list[FindingLine]:
+def list_undeployed_notes(groups: Sequence[Edit], destinations: Destinations) -> list[FindingLine]:
     """Return a line for each change group, with its main change or the reason why it has none."""
     lines = []
     for group in groups:
-        where = places.locate_applications(group.targets) or f" on {places.describe(group.targets)}"
+        where = (
+            destinations.locate_applications(group.targets)
+            or f" on {destinations.describe(group.targets)}"
+        )
         first = group.targets[0]
         if first.has_changes:
             lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))

@@ -154,7 +154,7 @@ def test_a_comment_equals_its_golden_file(example: Callable[[], CommitReport]) -
 
 
 def write_first_line(*targets: TargetState, name: str = "web") -> str:
-    """The repository has one more place, which the change doesn't reach."""
+    """The repository has one more destination, which the change doesn't reach."""
     report = commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED), name=name)
     return ReportLayout(report).headline.text
 
@@ -347,7 +347,7 @@ def test_a_target_with_many_applications_is_not_the_subject(
     assert ReportLayout(report).headline.text == line
 
 
-def test_a_version_is_not_claimed_for_a_place_that_gets_something_else() -> None:
+def test_a_version_is_not_claimed_for_a_destination_that_gets_something_else() -> None:
     line = write_first_line(deploy("prod", IMAGE), deploy("dev", SCALE))
     assert line == "web 1.8.2 → 1.9.0 on prod, with other changes also on dev"
 
@@ -392,10 +392,10 @@ def test_a_shared_diff_does_not_hide_another_value() -> None:
     assert "new-b" in format_commit_comment(commit(Risk.REVIEW, deploy("dev", *changes)))
 
 
-def test_places_that_are_only_counted_are_listed_once() -> None:
+def test_destinations_that_are_only_counted_are_listed_once() -> None:
     targets = [deploy(name, IMAGE) for name in "abcd"] + [deploy("e", IMAGE, add("Service/a/b"))]
     layout = ReportLayout(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
-    assert layout.list_counted_places() == ["5 of 6 environments: a, b, c, d, e"]
+    assert layout.list_counted_destinations() == ["5 of 6 environments: a, b, c, d, e"]
 
 
 def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:

@@ -18,6 +18,7 @@ from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import judge_findings
 from foretell.report.alerts import list_preexisting_facts
+from foretell.report.destinations import Destinations
 from foretell.report.document import encode_report, read_report
 from foretell.report.edits import group_edits
 from foretell.report.findings import list_finding_lines
@@ -30,7 +31,6 @@ from foretell.report.markdown.check import (
 )
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.places import Places
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target
@@ -74,7 +74,7 @@ def print_to_text(report: CommitReport) -> str:
 
 
 def list_lines(plan: PlanReport) -> list[str]:
-    return list(map(str, list_finding_lines(plan.targets, Places(plan.targets))))
+    return list(map(str, list_finding_lines(plan.targets, Destinations(plan.targets))))
 
 
 def test_lines_are_grouped_and_the_worst_come_first() -> None:

@@ -106,7 +106,9 @@ def print_deployments(repository: DiscoveredRepository) -> None:
         # The environment of a chart's defaults is only named after the repository.
         is_guessed = target.is_beside_values_files and not target.is_declared
         name = (
-            target.report_names.place if is_guessed and target.report_names else target.environment
+            target.report_names.destination
+            if is_guessed and target.report_names
+            else target.environment
         )
         environments[target.deployment, _name_agent(target, repository)].add(name)
     _print_columns(

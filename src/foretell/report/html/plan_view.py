@@ -21,6 +21,7 @@ from foretell.model.summary import (
 )
 from foretell.model.versions import NewVersions
 from foretell.report.alerts import list_alerts, list_preexisting_facts
+from foretell.report.destinations import Destinations
 from foretell.report.edits import (
     MANY_TARGETS,
     UNDEPLOYED,
@@ -32,7 +33,6 @@ from foretell.report.edits import (
 from foretell.report.findings import FindingLine, is_breaking
 from foretell.report.headline import DisplayStatus, changes_immutable_field
 from foretell.report.layout import ReportLayout
-from foretell.report.places import Places
 from foretell.report.rows import (
     Cell,
     ChangeRow,
@@ -130,7 +130,7 @@ class EditRow:
     def alerts(self) -> list[FindingLine]:
         """The findings, denials, errors and diagnostics of its targets, for the dialog."""
         first = self.edit.targets[:1]
-        return list_alerts(first, Places(first))
+        return list_alerts(first, Destinations(first))
 
     @cached_property
     def preexisting_facts(self) -> list[str]:

@@ -42,6 +42,7 @@ from foretell.model.summary import (
 from foretell.model.verdict import Verdict
 from foretell.report.alerts import list_alerts
 from foretell.report.comparison import list_object_diffs
+from foretell.report.destinations import Destinations
 from foretell.report.edits import Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
 from foretell.report.headline import summarize_plan
@@ -64,7 +65,6 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.places import Places
 from foretell.report.rows import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
@@ -234,8 +234,8 @@ def _format_summary(
     summary = summarize(targets)
     line = format_summary_line(targets, summary) if report.summary else report.status
     highlights = format_highlights(edits, limit // 8)
-    places = Places(targets, report.deployment_name)
-    alerts = format_finding_lines(list_alerts(targets, places), limit // 2)
+    destinations = Destinations(targets, report.deployment_name)
+    alerts = format_finding_lines(list_alerts(targets, destinations), limit // 2)
     paragraphs = [title, alerts, f"**Summary:** {line}", highlights, *extra_paragraphs]
     paragraphs.append(describe_unaffected(summary))
     return truncate_lines("\n\n".join(filter(None, paragraphs)), limit)
@@ -442,10 +442,10 @@ def _make_finding_annotations(
     }
     files = dict(pair_findings_with_files(rollup))
     for finding in rollup.findings:
-        places = [x for x in causes.get(finding.message, ()) if _parse_repository_path(x[0])]
-        if not places and (path := _parse_repository_path(files.get(finding))):
-            places = [(path, lines.get((path, finding.object, finding.field), 1))]
-        for path, line in places:
+        destinations = [x for x in causes.get(finding.message, ()) if _parse_repository_path(x[0])]
+        if not destinations and (path := _parse_repository_path(files.get(finding))):
+            destinations = [(path, lines.get((path, finding.object, finding.field), 1))]
+        for path, line in destinations:
             level = Level.NOTICE if finding.severity is Severity.NOTE else Level.WARNING
             if finding.severity is Severity.FAILS and finding.check in blocking:
                 level = Level.FAILURE

@@ -26,6 +26,7 @@ from foretell.report.alerts import list_alerts, list_preexisting_facts
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.baselines import describe_baselines
 from foretell.report.comparison import TargetReport
+from foretell.report.destinations import Destinations
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.edits import MANY_TARGETS, count_charts, group_edits
 from foretell.report.files import list_commit_notices
@@ -45,7 +46,6 @@ from foretell.report.markdown.truncation import (
     format_diff_block,
     join_lines_within_limit,
 )
-from foretell.report.places import Places
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
@@ -95,7 +95,7 @@ def format_comment(
         below_table.append(steps)
     text = _format_comment(
         targets,
-        Places(report.targets, report.deployment_name),
+        Destinations(report.targets, report.deployment_name),
         list(_format_above_table(report)),
         below_table,
         limit - len(approvals),
@@ -116,7 +116,7 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
     if report.summary.changed:
         ending.append(format_next_steps(_list_drift_steps(targets), limit // 8))
     return _format_comment(
-        targets, Places(report.targets, report.title), introduction, ending, limit, footer
+        targets, Destinations(report.targets, report.title), introduction, ending, limit, footer
     )
 
 
@@ -133,7 +133,7 @@ def _list_drift_steps(targets: Sequence[TargetRollup]) -> list[str]:
 
 def _format_comment(
     targets: Sequence[TargetRollup],
-    places: Places,
+    destinations: Destinations,
     above_table: list[str],
     below_table: Sequence[str],
     limit: int,
@@ -143,7 +143,7 @@ def _format_comment(
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
     edits = group_edits(targets)
-    alerts = format_finding_lines(list_alerts(targets, places), budget // 2)
+    alerts = format_finding_lines(list_alerts(targets, destinations), budget // 2)
     highlights = format_highlights(edits, budget // 4)
     above_table += [alerts, highlights]
     budget -= sum(len(text) + len("\n\n") for text in (alerts, highlights) if text)
@@ -250,8 +250,8 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected
         yield f"**Summary:** {format_summary_line(report.targets, report.summary)}"
-    places = Places(report.targets, report.deployment_name)
-    if baselines := describe_baselines(report.targets, places):
+    destinations = Destinations(report.targets, report.deployment_name)
+    if baselines := describe_baselines(report.targets, destinations):
         yield f"**Compared with:** {format_text(baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)

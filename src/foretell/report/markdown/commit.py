@@ -8,7 +8,7 @@ from foretell.model.commit import CommitReport, InventoryAnswers
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import format_diff_lines
-from foretell.report.layout import CHANGE_AND_PLACE_COLUMNS, MAX_ITEMS, ReportLayout
+from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -75,7 +75,7 @@ def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str
 def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:
     """Return what stands between the headline and the folded diffs, in `budget` characters."""
     parts = [format_finding_lines(layout.alerts, budget * 5 // 6, layout.report.files_url)]
-    # Open diffs already show what changes, unless it differs between places.
+    # Open diffs already show what changes, unless it differs between destinations.
     lists_changes = layout.has_table or not (open_diffs and layout.diffs_show_all_values)
     changes = _format_changes(layout, budget // 6) if lists_changes else ""
     effects = " ".join(map(format_text, layout.list_effects(lists_changes=lists_changes)))
@@ -117,9 +117,9 @@ def _format_answers(answers: InventoryAnswers, budget: int) -> str:
 
 
 def _format_changes(layout: ReportLayout, budget: int) -> str:
-    """Return the table, or a list if all places get the same changes."""
+    """Return the table, or a list if all destinations get the same changes."""
     if layout.has_table:
-        return format_rows(CHANGE_AND_PLACE_COLUMNS, layout.changes, budget)
+        return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
     sentences = [format_text(row.sentence) for row in layout.changes[:MAX_ITEMS]]
     if len(sentences) == 1:
         return f"{sentences[0]}."
@@ -133,12 +133,15 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
 
 
 def _format_folded_names(layout: ReportLayout, budget: int) -> tuple[str, str]:
-    deleted, places = layout.list_deleted_with_application(), layout.list_counted_places()
+    deleted, destinations = (
+        layout.list_deleted_with_application(),
+        layout.list_counted_destinations(),
+    )
     other = "other " if any(line.tone == "denied" for line in layout.alerts) else ""
     count = format_count(len(deleted), f"{other}object is", f"{other}objects are")
     return (
         format_folded_list(f"{count} deleted", deleted, budget),
-        format_folded_list("Where exactly", places, budget),
+        format_folded_list("Where exactly", destinations, budget),
     )
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec import inspect
 
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.names import TargetNames
 from foretell.model.result import Evidence, ResourceChange, SourceUse
 from foretell.reasons import Reason
 
@@ -23,6 +24,7 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     SourceUse: {"deployer": "owner", "diagnostic": "obstacle"},
     Diagnostic: {"is_preexisting": "is_standing"},
     ResourceChange: {"deployer": "owner"},
+    TargetNames: {"destination": "place"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

@@ -1,7 +1,7 @@
-"""Name targets in the reader's words: which application changes, and in which places.
+"""Name targets in the reader's words: which application changes, and in which destinations.
 
 A target has up to four names: its deployment, environment, cluster and application. Most of them
-repeat each other, so a report uses only one for the application, and one for the place.
+repeat each other, so a report uses only one for the application, and one for the destination.
 """
 
 import operator
@@ -11,14 +11,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 
-from foretell.model.names import DEFAULTS_PLACE, is_collection
+from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and, shorten
 
 Scopes = frozenset[tuple[str, str]]
-"""Pairs of a stack, or "" for Kubernetes, and a place. Each pair has its own objects."""
-MAX_NAMED_PLACES = 3
+"""Pairs of a stack, or "" for Kubernetes, and a destination. Each pair has its own objects."""
+MAX_NAMED_DESTINATIONS = 3
 _MAX_NAME_LENGTH = 40
 _KEPT_PREFIX_LENGTH = len("sha-1234567")
 _CONTEXT_LENGTH = 4
@@ -67,7 +67,7 @@ def is_stack(rollup: TargetRollup) -> bool:
     return bool(types) and all(name.startswith("terra") for name in types)
 
 
-class Places:
+class Destinations:
     """The names of all targets of a report, also the unaffected ones.
 
     `deployment` is the name for targets that don't have their own.
@@ -96,7 +96,7 @@ class Places:
                 name = environment if is_alone else f"{environment}/{name}"
             self._names[rollup.target.id] = name
             self._by_environment[environment].add(name)
-        self._place_names = {*self._by_environment, *self._names.values()}
+        self._destination_names = {*self._by_environment, *self._names.values()}
         self.count = len(set(self._names.values()))
         affected = (rollup for rollup in targets if rollup.is_affected)
         self._has_one_application = len(set(map(self._name_target, affected))) <= 1
@@ -107,8 +107,8 @@ class Places:
             return self._find_cluster(self._by_id[target.parent_id])
         deployment, environment = self._get_deployment(rollup), target.environment_name
         if rollup.names:
-            # A table needs some word for a target without a place.
-            return rollup.names.place or (
+            # A table needs some word for a target without a destination.
+            return rollup.names.destination or (
                 rollup.names.application if environment == ASSUMED else environment
             )
         if _is_part(rollup):
@@ -121,13 +121,13 @@ class Places:
         return rollup.deployment or self._deployment
 
     def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
-        """Return the places of these targets, each once."""
+        """Return the destinations of these targets, each once."""
         return list(dict.fromkeys(self._names[rollup.target.id] for rollup in targets))
 
     def describe(
         self,
         targets: Sequence[TargetRollup],
-        limit: int = MAX_NAMED_PLACES,
+        limit: int = MAX_NAMED_DESTINATIONS,
         *,
         counts: bool = False,
     ) -> str:
@@ -144,11 +144,11 @@ class Places:
         return f"all {total}" if counts else total
 
     def is_counted(self, targets: Sequence[TargetRollup]) -> bool:
-        """Return whether `describe` only counts these places."""
-        return len(self._list_words(targets, counts=False)) > MAX_NAMED_PLACES
+        """Return whether `describe` only counts these destinations."""
+        return len(self._list_words(targets, counts=False)) > MAX_NAMED_DESTINATIONS
 
     def _list_words(self, targets: Sequence[TargetRollup], *, counts: bool) -> list[str]:
-        """Name each environment whose places are all there, and each other place."""
+        """Name each environment whose destinations are all there, and each other destination."""
         names = self.list_names(targets)
         words = []
         remaining = set(names)
@@ -165,12 +165,12 @@ class Places:
     def locate(
         self,
         targets: Sequence[TargetRollup],
-        limit: int = MAX_NAMED_PLACES,
+        limit: int = MAX_NAMED_DESTINATIONS,
         preposition: str = "on",
     ) -> str:
-        """Return ` on prod-eu` to append to a clause, or "" if there is no place to tell apart."""
+        """Return ` on prod-eu` to append to a clause, or "" if the destination needs no name."""
         all_names = [rollup.names for rollup in targets]
-        if all(names and not names.place for names in all_names):
+        if all(names and not names.destination for names in all_names):
             return ""
         if self.count == 1 and not any(names and names.is_declared for names in all_names):
             return ""
@@ -204,9 +204,10 @@ class Places:
         return self.locate_applications(targets).removeprefix(" in ")
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
-        """Return what to call the places of these targets."""
+        """Return what to call the destinations of these targets."""
         if all(
-            self._names[x.target.id] in (x.target.environment_name, DEFAULTS_PLACE) for x in targets
+            self._names[x.target.id] in (x.target.environment_name, DEFAULTS_DESTINATION)
+            for x in targets
         ):
             return "cluster" if any(map(_is_part, targets)) else "environment"
         return "stack" if all(map(is_stack, targets)) else "cluster"
@@ -296,10 +297,10 @@ class Places:
         return rollup.names.application if rollup.names else deployment or resource
 
     def _list_telling_folders(self, path: str) -> list[str]:
-        """Return the folders that are neither a place nor a common word, the innermost first."""
+        """Return the folders that are neither a destination nor a common word, innermost first."""
         names = []
         for name in reversed(path.split("/")):
-            if not (name in self._place_names or is_collection(name)):
+            if not (name in self._destination_names or is_collection(name)):
                 names.append(name)
         return names
 
@@ -318,6 +319,6 @@ def _is_part(rollup: TargetRollup) -> bool:
 def join_applications(names: Sequence[str], noun: str = "application") -> str:
     """Return `orders`, `orders and menu`, or `orders, menu and 3 other applications`."""
     words = list(map(quote_name, names))
-    if len(words) > MAX_NAMED_PLACES:
+    if len(words) > MAX_NAMED_DESTINATIONS:
         words = [*words[:2], format_count(len(words) - 2, f"other {noun}")]
     return join_with_and(words)
