@@ -165,7 +165,7 @@ class NotRenderable(AgentRejected):
     """A source may be valid, but can't be rendered here, so its changes are unknown."""
 
     diagnostic_reason = Reason.UNSUPPORTED
-    answer = ""
+    suggestion = ""
     """As in `Diagnostic`."""
 
     def __init__(
@@ -174,10 +174,10 @@ class NotRenderable(AgentRejected):
         diagnostic_reason: Reason | None = None,
         *,
         reason: str | None = None,
-        answer: str = "",
+        suggestion: str = "",
     ) -> None:
         super().__init__(message, reason=reason)
-        self.answer = answer
+        self.suggestion = suggestion
         if diagnostic_reason is not None:
             self.diagnostic_reason = diagnostic_reason
 

@@ -8,7 +8,6 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.answers import declare_path
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.inventory import describe_targets
@@ -16,13 +15,14 @@ from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
 from foretell.discovery.proposals import describe_path
 from foretell.discovery.references import simplify
+from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.assumptions import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.model.diagnostic import Assumption, AssumptionKind, make_answer
+from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
 from foretell.model.names import TargetNames, is_collection
 from foretell.model.result import SourceUse
 from foretell.model.rollup import ASSUMED
@@ -38,14 +38,14 @@ _NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 class LoneSource:
     """A source that is rendered on its own. `assumption` says why.
 
-    `guess` has the names in its path. `answer` is set if a setting would let its deployer be
+    `guess` has the names in its path. `suggestion` is set if a setting would let its deployer be
     followed. Otherwise, the path's entry in `discovery.apps` is suggested if it `can_be_listed`.
     """
 
     guess: DiscoveredTarget
     application: str
     assumption: str
-    answer: str = ""
+    suggestion: str = ""
     kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
     can_be_listed: bool = True
     new_path: str | None = None
@@ -108,7 +108,7 @@ def find_lone_sources(
     sources = []
     for file, own in uses.items():
         for source in list_sources(graph, file, own, settings):
-            if not (file in strays or apps.has_answer(source.guess.path)):
+            if not (file in strays or apps.is_listed(source.guess.path)):
                 sources.append(source)
 
     lone = collect_sources(sources, settings, aliases, has_rows=starts_at_deployers)
@@ -147,7 +147,7 @@ def find_declared_files(
     apps, declared = AppList(settings.apps, graph.layout), {}
     for path in paths:
         sources = graph.find_outermost_readers(path) or {path}
-        if all(map(apps.has_answer, sources)):
+        if all(map(apps.is_listed, sources)):
             declared[path] = any(map(apps.is_deployed, sources))
         elif apps.is_undeployed(path) and sources <= graph.layout.charts.keys():
             declared[path] = False  # values that no environment of the chart has
@@ -168,14 +168,14 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
     assumptions = {}
     for source in sources:
         path = source.guess.path
-        answer = source.answer
-        if source.can_be_listed and not answer:
+        suggestion = source.suggestion
+        if source.can_be_listed and not suggestion:
             line = describe_path([other.guess for other in sources if other.guess.path == path])
-            answer = make_answer(**declare_path(path, line))
+            suggestion = make_suggestion(**declare_path(path, line))
 
         is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
         assumptions[source.target.identifier] = Assumption(
-            source.kind, source.assumption, answer, is_probably_undeployed=is_undeployed
+            source.kind, source.assumption, suggestion, is_probably_undeployed=is_undeployed
         )
     return assumptions
 
@@ -235,8 +235,8 @@ def _list_with_values_file(
                 "nothing else is known to use that file"
             )
             line = describe_path([*(other for other in targets if other.files), source.guess])
-            answer = make_answer(**declare_path(target.path, line))
-            yield replace(source, assumption=assumption, answer=answer)
+            suggestion = make_suggestion(**declare_path(target.path, line))
+            yield replace(source, assumption=assumption, suggestion=suggestion)
 
 
 def _select_deployers(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
@@ -263,7 +263,9 @@ def _make_source(target: DiscoveredTarget, file: str, deployers: Sequence[Source
     guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
 
     can_be_listed = all(use.is_replaced_by_listing for use in deployers)
-    diagnostics = [use.diagnostic for use in deployers if use.diagnostic and use.diagnostic.answer]
+    diagnostics = [
+        use.diagnostic for use in deployers if use.diagnostic and use.diagnostic.suggestion
+    ]
     if can_be_listed:  # the path's own entry says more than a made-up list of clusters
         diagnostics = [item for item in diagnostics if item.reason is not Reason.UNKNOWN_CLUSTERS]
 
@@ -271,7 +273,7 @@ def _make_source(target: DiscoveredTarget, file: str, deployers: Sequence[Source
         guess=guess,
         application=_name_application(target, file),
         assumption=describe_assumption(target.path, deployers),
-        answer=diagnostics[0].answer if diagnostics else "",
+        suggestion=diagnostics[0].suggestion if diagnostics else "",
         can_be_listed=can_be_listed,
     )
 

@@ -81,7 +81,7 @@ class AppList:
         is_file = path in self._layout.files.files and path not in self._layout.helmfiles.paths
         return is_file and not all(map(self._layout.is_package, folders))
 
-    def has_answer(self, path: str) -> bool:
+    def is_listed(self, path: str) -> bool:
         """Return whether a line says what this path is."""
         return self.is_deployed(path) or self.is_undeployed(path)
 

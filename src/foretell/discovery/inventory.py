@@ -100,8 +100,8 @@ def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> 
     folder = target.path or "the top folder"
     for entry in target.variant.questions:
         if config.keys().isdisjoint(entry.keys):
-            answer = _explain_how_to_answer(target, settings)
-            yield f"Foretell can't tell how to plan {folder}. {entry.question} {answer}"
+            suggestion = _explain_how_to_resolve(target, settings)
+            yield f"Foretell can't tell how to plan {folder}. {entry.question} {suggestion}"
     if is_denied_credentials(target, settings):
         yield (
             f"{folder} would get the credentials of {target.environment}, but the target branch "
@@ -125,16 +125,16 @@ def _ask_if_stack_exists(target: DiscoveredTarget, settings: DiscoveryModel) -> 
     stack = f"{target.path or 'the top folder'}{f' ({name})' if name else ''}"
     return (
         f"Does the stack {stack} exist? Foretell guessed so, but found no state for it, and a "
-        f"guess never creates anything. {_explain_how_to_answer(target, settings)}"
+        f"guess never creates anything. {_explain_how_to_resolve(target, settings)}"
     )
 
 
-def _explain_how_to_answer(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
+def _explain_how_to_resolve(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
     if settings.stacks:
-        return "To answer, correct its line in `discovery.stacks.folders`."
+        return "To resolve this, correct its line in `discovery.stacks.folders`."
     return (
-        "To answer, add the list that `foretell inventory discover` prints to the inventory, and "
-        f"correct this line: `{target.list_line}`"
+        "To resolve this, add the list that `foretell inventory discover` prints to the "
+        f"inventory, and correct this line: `{target.list_line}`"
     )
 
 

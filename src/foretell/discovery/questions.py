@@ -2,19 +2,19 @@
 
 from dataclasses import dataclass, field
 
-from foretell.discovery.answers import Answer
+from foretell.discovery.suggestions import Suggestion
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
     """A guess, which matters to a commit that changes one of `paths`.
 
-    `answer` would settle it. A question about a `source` ends with any line for that path.
+    `suggestion` would settle it. A question about a `source` ends with any line for that path.
     """
 
     text: str
     paths: tuple[str, ...]
-    answer: Answer = field(default_factory=dict)
+    suggestion: Suggestion = field(default_factory=dict)
     source: str | None = None
 
 

@@ -16,7 +16,6 @@ from typing import Any
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.alone import describe_assumption
-from foretell.discovery.answers import Answer
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
     describe_targets,
@@ -28,6 +27,7 @@ from foretell.discovery.inventory import (
     read_enabled,
 )
 from foretell.discovery.questions import Question
+from foretell.discovery.suggestions import Suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import Discovery, discover
 from foretell.discovery.terraform.list_writer import format_stack_list
@@ -405,7 +405,7 @@ class DiscoveredRepository:
         for text, targets in targets_by_text.items():
             yield Question(text, self._list_inputs(targets), self._propose_stacks(targets))
 
-    def _propose_stacks(self, asked: Sequence[DiscoveredTarget]) -> Answer:
+    def _propose_stacks(self, asked: Sequence[DiscoveredTarget]) -> Suggestion:
         """Return the whole list of stacks, or if there is one, the lines of the `asked` ones."""
         if not self.settings.stacks:
             return {"stacks": {"folders": self.stacks.lines}}

@@ -3,8 +3,8 @@
 from itertools import islice
 from typing import Any
 
-from foretell.discovery.answers import declare_path, format_answer
 from foretell.discovery.revisions import DiscoveredRepository
+from foretell.discovery.suggestions import declare_path, format_suggestion
 from foretell.discovery.target import Tool
 
 _HEADER = """\
@@ -27,9 +27,9 @@ def format_starter_inventory(repository: DiscoveredRepository, schema_file: str)
     """Return the text of `inventory.yaml`. Guesses are comments, so they remain questions."""
     lines = []
     if branch := repository.settings.branch:
-        lines += format_answer({"branch": branch})
+        lines += format_suggestion({"branch": branch})
     if urls := repository.found.aliases.assumed:
-        comment, setting = format_answer({"repoAliases": urls})
+        comment, setting = format_suggestion({"repoAliases": urls})
         lines += [comment, f"# {setting}"]
     lines += _format_apps(repository)
     lines = [
@@ -47,18 +47,21 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     found = repository.found
     guesses: dict[str, Any] = {}
     for question in found.questions:
-        guesses[question.source or ""] = question.answer
+        guesses[question.source or ""] = question.suggestion
     for target in sorted(repository.targets, key=lambda target: not target.lacks_deployer):
         if target.tool is not Tool.TERRAFORM:
             guesses[target.path] = declare_path(target.path, found.proposals[target.path])
     if not guesses:
         return []
 
-    lines = format_answer({"apps": {"paths": {}}})
+    lines = format_suggestion({"apps": {"paths": {}}})
     for path in sorted(found.from_workflows & guesses.keys()):
-        lines += ["    # From the helm commands of your CI:", format_answer(guesses.pop(path))[-1]]
-    for answer in islice(guesses.values(), _MAX_GUESSES):
-        lines.append(f"    # {format_answer(answer)[-1].lstrip()}")
+        lines += [
+            "    # From the helm commands of your CI:",
+            format_suggestion(guesses.pop(path))[-1],
+        ]
+    for suggestion in islice(guesses.values(), _MAX_GUESSES):
+        lines.append(f"    # {format_suggestion(suggestion)[-1].lstrip()}")
     if len(guesses) > _MAX_GUESSES:
         lines.append("    # A report offers the line for any other path that is ambiguous.")
     return lines

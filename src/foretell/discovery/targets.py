@@ -15,7 +15,6 @@ from itertools import filterfalse
 from typing import Any
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.answers import declare_path
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
@@ -32,6 +31,7 @@ from foretell.discovery.overlays import is_base_of_other_environment, read_overl
 from foretell.discovery.proposals import LineProposer
 from foretell.discovery.questions import Question
 from foretell.discovery.roots import Roots, list_installable_charts
+from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_folder_line
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
@@ -109,10 +109,10 @@ def discover(
     removed = _ask_about_removed(targets, files)
     for question in (*roots.questions, *builder.questions, *removed, *proposer.questions):
         source, path = question.source or "", question.paths[0]
-        is_answered = builder.apps.has_answer(source) or builder.apps.is_undeployed(path)
-        if not (is_answered or matches_any(path, [*settings.include, *settings.exclude])):
+        is_resolved = builder.apps.is_listed(source) or builder.apps.is_undeployed(path)
+        if not (is_resolved or matches_any(path, [*settings.include, *settings.exclude])):
             questions.append(
-                replace(question, answer=declare_path(source, proposer.propose(source)))
+                replace(question, suggestion=declare_path(source, proposer.propose(source)))
             )
     return Discovery(
         targets, aliases, questions, stacks, builder.apps, proposer.lines, proposer.from_workflows
@@ -145,7 +145,7 @@ class _TargetBuilder:
         targets = list(self._build_manifests(sorted(guessed), all_roots))
         helmfiles = filterfalse(self._is_left_out, layout.helmfiles.roots)
         for path in dict.fromkeys((*sorted((roots - manifests) | included), *helmfiles)):
-            if not self.apps.has_answer(path):
+            if not self.apps.is_listed(path):
                 targets += self.build(path)
         return targets
 

@@ -16,19 +16,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from foretell.discovery.alone import LoneSource, LoneSources, collect_sources
-from foretell.discovery.answers import declare_path
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_included_overlay
 from foretell.discovery.proposals import describe_path
+from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.model.diagnostic import AssumptionKind, make_answer
+from foretell.model.diagnostic import AssumptionKind, make_suggestion
 from foretell.model.result import SourceUse
 from foretell.text.globs import matches_any
 from foretell.text.paths import join
@@ -94,7 +94,7 @@ class _SourceFinder:
 
         if all(len(guesses) == 1 for guesses in by_revision):
             (old,), (new,) = by_revision
-            source = _make_source(new, make_answer(**declare_path(new.path, [])))
+            source = _make_source(new, make_suggestion(**declare_path(new.path, [])))
             yield source
             old_guess = replace(source.guess, path=old.path, revision=old.revision)
             yield replace(source, guess=old_guess, new_path=new.path)
@@ -138,7 +138,9 @@ class _SourceFinder:
         guesses = list(build_targets_at(self._graph, path, self._settings))
         by_revision = {guess.revision: guess for guess in guesses}
         is_chart = guesses[0].is_chart
-        suggestion = make_answer(**declare_path(path, describe_path(guesses) if is_chart else []))
+        suggestion = make_suggestion(
+            **declare_path(path, describe_path(guesses) if is_chart else [])
+        )
 
         values_files = self._list_values_files(path) if is_chart else []
         for files in [(), *((name,) for name in values_files)]:

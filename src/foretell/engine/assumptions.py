@@ -16,7 +16,7 @@ from foretell.model.diagnostic import (
     Diagnostic,
     describe_diagnostics,
     is_unknown,
-    make_answer,
+    make_suggestion,
 )
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.result import Done, Kind, KindResult, SourceUse, Status
@@ -71,8 +71,8 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
     if assumption.kind is AssumptionKind.THIS_REVISION:
         deployers = [use for use in done.uses if use.has_other_source and use.deployer]
         detail = describe_sources(deployers) if deployers else assumption.detail
-        answer = confirm_sources(deployers) if deployers else assumption.answer
-        diagnostic = Diagnostic(Reason.ASSUMED_SOURCE, detail, answer=answer)
+        suggestion = confirm_sources(deployers) if deployers else assumption.suggestion
+        diagnostic = Diagnostic(Reason.ASSUMED_SOURCE, detail, suggestion=suggestion)
     else:
         is_in_both_revisions = bool(context.current and context.proposed)
         # An unplanned source is only shown because of this change, so its note isn't folded away.
@@ -81,7 +81,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
             Reason.RENDERED_ALONE,
             assumption.detail,
             is_preexisting=is_in_both_revisions and not is_unplanned,
-            answer=assumption.answer,
+            suggestion=assumption.suggestion,
         )
     return replace(done, diagnostics=(*done.diagnostics, diagnostic), is_input_complete=False)
 
@@ -125,11 +125,11 @@ def describe_sources(deployers: Sequence[SourceUse]) -> str:
 
 
 def confirm_sources(deployers: Sequence[SourceUse]) -> str:
-    """Return the answer that makes the assumption of `describe_sources` true, or ""."""
+    """Return the suggestion that makes the assumption of `describe_sources` true, or ""."""
     if names := sorted({use.missing_source for use in deployers} - {""}):
-        return make_answer(repoAliases=[f"GitRepository/{name}" for name in names])
+        return make_suggestion(repoAliases=[f"GitRepository/{name}" for name in names])
     branch, *others = {use.revision.removeprefix("refs/heads/") for use in deployers}
-    return "" if others or is_pinned(branch) else make_answer(branch=branch)
+    return "" if others or is_pinned(branch) else make_suggestion(branch=branch)
 
 
 def describe_revisions(deployers: Sequence[SourceUse]) -> str:

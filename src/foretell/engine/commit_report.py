@@ -50,7 +50,7 @@ async def load_head_report(
         tuple(text for commit in commits for text in commit.questions),
         plan.request.github,
         tuple(text for commit in commits for text in commit.inventory_changes),
-        answers=next((commit.answers for commit in commits if commit.answers), None),
+        suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),
         files_url=f"{plan.request.webhook.repository_url}/blob/{plan.request.tag}/",
     )
     is_complete = await _has_all_plans(tx, plan, plans)

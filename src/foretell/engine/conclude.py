@@ -98,7 +98,7 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
         first_round.record,
         deployments={item.deployment_slug: item.deployment_name for item in report.plans},
         questions=report.questions,
-        answers=report.answers,
+        suggestions=report.suggestions,
         inventory_changes=report.inventory_changes,
         files=report.files,
     )

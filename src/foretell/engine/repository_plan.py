@@ -76,7 +76,7 @@ def _make_repository_report(report: PlanReport, record: RepositoryRecord) -> Com
         questions=record.questions,
         github=report.github,
         inventory_changes=record.inventory_changes,
-        answers=record.answers,
+        suggestions=record.suggestions,
     )
 
 

@@ -89,7 +89,7 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
 
 
 @dataclass(frozen=True, slots=True)
-class InventoryAnswers:
+class InventorySuggestions:
     """The YAML that resolves a report's diagnostics and questions, for the inventory at `path`.
 
     Unless it `is_needed`, it only ends notes.
@@ -123,7 +123,7 @@ class CommitReport:
     """None until it's assessed."""
     lists_files: bool = field(default=True, compare=False)
     """False if the changed files are unknown, as opposed to none."""
-    answers: InventoryAnswers | None = None
+    suggestions: InventorySuggestions | None = None
     is_whole: bool = field(default=True, compare=False)
     """False if the plan leaves out some deployments."""
     change_digest: str = field(default="", compare=False, repr=False)

@@ -58,8 +58,8 @@ class Diagnostic:
     detail: str
     subject: str = ""
     is_preexisting: bool = False
-    answer: str = field(default="", compare=False)
-    """The settings that would end it, from `make_answer`, or "" if none can."""
+    suggestion: str = field(default="", compare=False)
+    """The settings that would end it, from `make_suggestion`, or "" if none can."""
     is_certain: bool = field(default=False, compare=False)
     """For a new error: whether no deployer could avoid it."""
 
@@ -95,15 +95,15 @@ class Assumption:
 
     kind: AssumptionKind
     detail: str
-    answer: str = ""
+    suggestion: str = ""
     is_probably_undeployed: bool = False
     """Whether the target is something like an example, so that not even a certain error blocks."""
 
 
-def make_answer(**settings: object) -> str:
+def make_suggestion(**settings: object) -> str:
     """Return settings as JSON: keys of `discovery`, or of the config of the diagnostic's target.
 
-    `planning/answers.py` puts each in its place in the inventory.
+    `planning/suggestions.py` puts each in its place in the inventory.
     """
     return json.dumps(settings)
 

@@ -17,10 +17,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from foretell.discovery.alone import LoneSources, find_declared_files, find_lone_sources
-from foretell.discovery.answers import declare_path
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.references import simplify
 from foretell.discovery.revisions import RevisionInventories
+from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.assumptions import confirm_sources, describe_sources
@@ -30,7 +30,7 @@ from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.diagnostic import ABOUT_DESTINATION, Assumption, AssumptionKind, make_answer
+from foretell.model.diagnostic import ABOUT_DESTINATION, Assumption, AssumptionKind, make_suggestion
 from foretell.model.plan import TargetId
 from foretell.model.result import SourceUse
 from foretell.model.rollup import (
@@ -100,7 +100,7 @@ class Assumer:
     planner: Planner
     reports: list[PlanReport]
     files: tuple[ChangedFile, ...]
-    answers: list[str] = field(default_factory=list)
+    suggestions: list[str] = field(default_factory=list)
     """For the files that are still not covered: the settings that would cover them."""
     _settled: set[str] = field(default_factory=set)
 
@@ -136,15 +136,15 @@ class Assumer:
         """The inventory says where these files go, so it doesn't matter that a deployer can't."""
         targets = _list_targets(self.reports)
         paths = paths - self._find_files_with_unplanned_values()
-        answered = {rollup.target.id for rollup in targets if _only_asks_where(rollup, paths)}
+        resolved = {rollup.target.id for rollup in targets if _only_asks_where(rollup, paths)}
         shown = {
             x
             for rollup in targets
-            if rollup.target.id not in answered
+            if rollup.target.id not in resolved
             for x in rollup.changed_files
         }
-        answered -= {rollup.target.id for rollup in targets if not rollup.changed_files <= shown}
-        self.reports = _remove_targets(self.reports, answered)
+        resolved -= {rollup.target.id for rollup in targets if not rollup.changed_files <= shown}
+        self.reports = _remove_targets(self.reports, resolved)
         self._settled |= paths & shown
 
     def _find_files_with_unplanned_values(self) -> set[str]:
@@ -173,8 +173,8 @@ class Assumer:
         """Stop warning about the unread files that the inventory has spoken for."""
 
         def excuse(file: ChangedFile) -> ChangedFile:
-            is_answered = file.path in declared or matches_any(file.path, self._ignored)
-            if not (file.is_unread and is_answered) or file.blocks:
+            is_resolved = file.path in declared or matches_any(file.path, self._ignored)
+            if not (file.is_unread and is_resolved) or file.blocks:
                 return file
             note = _UNDEPLOYED if file.coverage is Coverage.NOT_COVERED else ""
             return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
@@ -255,7 +255,7 @@ class Assumer:
         tried = select_affected(_list_targets(reports))
         self._add_lone_targets(reports, [rollup for rollup in tried if _has_news(rollup, uses)])
         self.files = tuple(_explain_unread(file, tried, lone) for file in self.files)
-        self.answers += self._list_answers(tried, lone)
+        self.suggestions += self._list_suggestions(tried, lone)
 
     async def _render_unplanned_sources(self) -> None:
         """Last, render the files that change no target in the ways that discovery has left out."""
@@ -293,7 +293,7 @@ class Assumer:
                 uses[path].append(use)
         return {path: own for path, own in uses.items() if not matches_any(path, self._ignored)}
 
-    def _list_answers(self, tried: Sequence[TargetRollup], lone: LoneSources) -> Iterator[str]:
+    def _list_suggestions(self, tried: Sequence[TargetRollup], lone: LoneSources) -> Iterator[str]:
         """Yield the lines of the sources that read a file that isn't covered, or else its own."""
         asked = {path for question in self.change.questions for path in question.paths}
         unread = []
@@ -302,12 +302,12 @@ class Assumer:
                 continue
             readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
             for target in readers:
-                yield lone.assumptions[target.resource_identifier].answer
+                yield lone.assumptions[target.resource_identifier].suggestion
             is_for_stacks = file.input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT)
             if not (readers or is_for_stacks or is_within(file.path, asked)):
                 unread.append(file.path)
         for path in self._join_neighbors(unread):
-            yield make_answer(**declare_path(glob.escape(path), []))
+            yield make_suggestion(**declare_path(glob.escape(path), []))
 
     def _join_neighbors(self, paths: Sequence[str]) -> Sequence[str]:
         """Return the common folder of many files, unless it's known to have something deployed."""

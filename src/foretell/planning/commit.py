@@ -13,11 +13,11 @@ from dataclasses import replace
 
 from foretell.model.commit import CommitReport
 from foretell.model.summary import PlanReport
-from foretell.planning.answers import collect_answers
 from foretell.planning.assumptions import Assumer, remove_unproven_targets, remove_unused_defaults
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
 from foretell.planning.reverts import excuse_reverts
+from foretell.planning.suggestions import collect_suggestions
 from foretell.report.risk import assess_risk
 
 
@@ -74,8 +74,8 @@ async def conclude_commit(
             id: result.approval for id, result in planner.results.items() if result.approval
         },
     )
-    answers = collect_answers(change, report.targets, assumer.answers)
-    return replace(report, risk=assess_risk(report), answers=answers)
+    suggestions = collect_suggestions(change, report.targets, assumer.suggestions)
+    return replace(report, risk=assess_risk(report), suggestions=suggestions)
 
 
 def _omit_emptied_deployments(

@@ -49,6 +49,6 @@ def _has_unknown_repository(use: SourceUse) -> bool:
         return False
     # Only the suggestion distinguishes an unlisted repository from an unlisted chart or file.
     is_unlisted = (
-        use.diagnostic.reason is Reason.NOT_ALLOWED and "repoAliases" in use.diagnostic.answer
+        use.diagnostic.reason is Reason.NOT_ALLOWED and "repoAliases" in use.diagnostic.suggestion
     )
     return is_unlisted or bool(use.missing_source)

@@ -201,6 +201,6 @@ async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
 def _ask_about_policy(name: str) -> Question:
     text = (
         f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
-        "repository. To answer, add the policy to the workspace's inventory."
+        "repository. To resolve this, add the policy to the workspace's inventory."
     )
     return Question(text, (), {})

@@ -68,11 +68,11 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_list(console, "Deleted with the application:", deleted)
     _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
-    if answers := report.answers:
+    if suggestions := report.suggestions:
         console.print(
-            Text(f"\nTo answer, correct this and add it to {answers.path}:\n", style="dim")
+            Text(f"\nCorrect this suggestion, and add it to {suggestions.path}:\n", style="dim")
         )
-        for line in answers.text.split("\n"):
+        for line in suggestions.text.split("\n"):
             console.print(Text(escape_invisible(line)), soft_wrap=True)
     _print_approvals(console, list_approvals(layout.targets))
     style = f"bold {_STYLE_BY_STATUS.get(layout.headline.status, 'red')}"

@@ -10,9 +10,9 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree
-from foretell.discovery.answers import format_answer, merge_answers
 from foretell.discovery.inventory import is_enabled
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
+from foretell.discovery.suggestions import format_suggestion, merge_suggestions
 from foretell.discovery.target import DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -74,9 +74,11 @@ def discover(
     _print_columns([_HEADER, *sorted(rows)])
     for question in repository.list_questions():
         typer.echo(escape_invisible(f"question: {question.text}"))
-    if answer := merge_answers(question.answer for question in repository.found.questions):
-        typer.echo("\nTo answer, add this to the inventory:\n\ndiscovery:")
-        for line in format_answer(answer):
+    if suggestion := merge_suggestions(
+        question.suggestion for question in repository.found.questions
+    ):
+        typer.echo("\nTo resolve this, add this to the inventory:\n\ndiscovery:")
+        for line in format_suggestion(suggestion):
             typer.echo(escape_invisible(f"  {line}"))
     if not settings.stacks and (lines := repository.format_stack_list()):
         typer.echo(_STACKS_HEADER)

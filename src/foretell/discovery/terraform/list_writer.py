@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from foretell.discovery.answers import format_flow
 from foretell.discovery.names import read_stack_names, read_unit_names
+from foretell.discovery.suggestions import format_flow
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT, make_template_variables
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.text.nested import map_strings

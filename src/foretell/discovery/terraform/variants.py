@@ -14,7 +14,7 @@ STATE_KEYS = ("workspace", "backendConfig", "backendFiles")
 
 @dataclass(frozen=True, slots=True)
 class StackQuestion:
-    """What the repository doesn't say. An override of one of the config `keys` answers it."""
+    """What the repository doesn't say. An override of one of the config `keys` resolves it."""
 
     question: str
     keys: tuple[str, ...]

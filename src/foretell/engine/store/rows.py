@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 from foretell.errors import AgentRejected
-from foretell.model.commit import ChangedFile, InventoryAnswers
+from foretell.model.commit import ChangedFile, InventorySuggestions
 from foretell.model.context import (
     AgentRef,
     Deployed,
@@ -226,7 +226,7 @@ class RepositoryRecord:
     questions: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
-    answers: InventoryAnswers | None = None
+    suggestions: InventorySuggestions | None = None
 
 
 @dataclass(frozen=True, slots=True)

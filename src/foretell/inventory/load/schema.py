@@ -505,4 +505,4 @@ class InventoryModel(StrictModel):
     approvers: dict[Name, ApproversModel] = {}
     """By environment: who must approve its plans for `foretell apply`. Default: any one writer."""
     discovery: DiscoveryModel | None = None
-    """Answers to the questions of discovery."""
+    """Settings that override auto-detection."""

@@ -15,7 +15,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.specs import ApplicationSet, RenderProblem
 from foretell.model.context import merge_config
-from foretell.model.diagnostic import make_answer
+from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
 
@@ -88,7 +88,7 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
         yield RenderProblem(
             f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}",
             Reason.UNKNOWN_CLUSTERS,
-            answer=make_answer(
+            suggestion=make_suggestion(
                 clusters=[
                     {"name": LOCAL_CLUSTER.name, "server": LOCAL_CLUSTER.server, "labels": {}}
                 ]

@@ -18,7 +18,7 @@ from foretell.kubernetes.argocd.helm_options import HelmOptions, locate_file
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.steps import StepContext
-from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_ANSWER
+from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_SUGGESTION
 from foretell.kubernetes.helm.chart import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.fields import Fields
@@ -31,7 +31,7 @@ from foretell.kubernetes.sources.specs import (
     RenderProblem,
     SourceSpec,
 )
-from foretell.model.diagnostic import make_answer
+from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps
 
@@ -198,7 +198,7 @@ class _SourceResolver:
                 f"only Argo CD can run its plug-in {name}".rstrip()
                 + ". If that works like kustomize or helm, say so under `plugins` in the inventory",
                 Reason.PLUGIN,
-                answer=make_answer(plugins={name or "*": {}}),
+                suggestion=make_suggestion(plugins={name or "*": {}}),
             )
         values = self.environment.values
         values |= self._source.plugin_variables
@@ -222,5 +222,5 @@ class _SourceResolver:
             raise NotRenderable(
                 "it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
                 Reason.MISSING_SETTING,
-                answer=KUBE_VERSION_ANSWER,
+                suggestion=KUBE_VERSION_SUGGESTION,
             )

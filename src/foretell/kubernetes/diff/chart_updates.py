@@ -10,14 +10,14 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.effects import DeployerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
-from foretell.model.diagnostic import Diagnostic, make_answer
+from foretell.model.diagnostic import Diagnostic, make_suggestion
 from foretell.model.result import Action, ResourceChange
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names
 
-APIS_ANSWER = make_answer(apiVersions=["v1"])
-KUBE_VERSION_ANSWER = make_answer(kubeVersion="1.34")
+APIS_SUGGESTION = make_suggestion(apiVersions=["v1"])
+KUBE_VERSION_SUGGESTION = make_suggestion(kubeVersion="1.34")
 """These are examples. The comment above each says how to get the cluster's own value."""
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 
@@ -140,21 +140,21 @@ def _find_diagnostic(old: ChartVersion, new: ChartVersion, deployer: str) -> Dia
         subject = f"the templates of the chart {new.name} change"
     else:
         return None
-    answer = ""
+    suggestion = ""
     if "lookup" in new.cluster_reads:
         reason = "it calls `lookup`, which returns nothing in a plan"
     elif "APIs" in new.cluster_reads:
         reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
-        answer = APIS_ANSWER
+        suggestion = APIS_SUGGESTION
     elif new.cluster_reads:
         reason = "it asks for the version of Kubernetes. To tell it, set `kubeVersion`"
-        answer = KUBE_VERSION_ANSWER
+        suggestion = KUBE_VERSION_SUGGESTION
     elif new.is_random and _changes_values(old, new):
         reason = "a value may go into one of its random fields"
     else:
         return None
     detail = f"{subject}, and no object does. But {reason}"
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, deployer, answer=answer)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, deployer, suggestion=suggestion)
 
 
 def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:

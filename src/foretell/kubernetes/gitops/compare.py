@@ -481,7 +481,7 @@ class RowComparer:
                     diagnostic,
                     detail=mask(diagnostic.detail),
                     subject=subject,
-                    answer=mask(diagnostic.answer),
+                    suggestion=mask(diagnostic.suggestion),
                 )
             )
         return replace(

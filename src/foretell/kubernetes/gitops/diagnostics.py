@@ -34,7 +34,7 @@ from foretell.kubernetes.sources.specs import (
     ValueOrigin,
     find_placeholders,
 )
-from foretell.model.diagnostic import Diagnostic, make_answer
+from foretell.model.diagnostic import Diagnostic, make_suggestion
 from foretell.model.result import compare_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
@@ -123,7 +123,9 @@ def _diagnose_new_problems(pair: SourcePair, change: TargetChange) -> Iterator[D
         elif problem.has_placeholder and (problem.missing_input or pair.before is None):
             yield _assume_placeholder(problem, pair)
         else:
-            yield Diagnostic(_get_reason(problem), problem.message, title, answer=problem.answer)
+            yield Diagnostic(
+                _get_reason(problem), problem.message, title, suggestion=problem.suggestion
+            )
 
 
 def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
@@ -165,7 +167,7 @@ def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[D
                 prefix + problem.message,
                 title,
                 is_preexisting,
-                problem.answer,
+                problem.suggestion,
             )
 
 
@@ -291,8 +293,8 @@ def _diagnose_own_sources(pair: SourcePair, change: TargetChange) -> Iterator[Di
             yield _assume_own_source(name, title)
         else:
             detail = f"its source changes. Say in the inventory whether `{name}` is this repository"
-            answer = make_answer(repoAliases=[name])
-            yield Diagnostic(Reason.MISSING_SETTING, detail, title, answer=answer)
+            suggestion = make_suggestion(repoAliases=[name])
+            yield Diagnostic(Reason.MISSING_SETTING, detail, title, suggestion=suggestion)
 
     # The deployer itself may have been read from an assumed source.
     for ancestor in change.find_ancestors(pair):
@@ -312,8 +314,10 @@ def _find_assumed_names(sources: Iterable[tuple[str, str]], change: TargetChange
 
 def _assume_own_source(name: str, title: str) -> Diagnostic:
     detail = f"the plan assumes that `{name}` is this repository, because its paths are here"
-    answer = make_answer(repoAliases=[name])
-    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True, answer=answer)
+    suggestion = make_suggestion(repoAliases=[name])
+    return Diagnostic(
+        Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True, suggestion=suggestion
+    )
 
 
 def _diagnose_new_sync(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:

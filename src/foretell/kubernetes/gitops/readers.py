@@ -12,7 +12,7 @@ from foretell.errors import (
 )
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
+from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
@@ -147,7 +147,7 @@ def make_problem(
     return RenderProblem(
         str(error),
         Reason.OLD_ERROR,
-        answer=APIS_ANSWER if lacks_apis else "",
+        suggestion=APIS_SUGGESTION if lacks_apis else "",
         is_error=isinstance(error, VersionNotFound) or not may_succeed,
         lacks_apis=lacks_apis,
         error=error,

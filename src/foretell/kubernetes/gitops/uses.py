@@ -57,7 +57,7 @@ def list_uses(
         diagnostic = None
         if problem := _find_blocking_problem(pair):
             diagnostic = Diagnostic(
-                problem.reason, mask(problem.message), deployer, answer=mask(problem.answer)
+                problem.reason, mask(problem.message), deployer, suggestion=mask(problem.suggestion)
             )
 
         locations, namespace = _locate(pair.source)

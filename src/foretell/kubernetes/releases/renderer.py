@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from foretell.errors import AmbiguousYaml, NotRenderable
-from foretell.kubernetes.diff.chart_updates import APIS_ANSWER
+from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
@@ -203,7 +203,7 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
             f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
             "see them, set `apiVersions`"
         )
-        yield Diagnostic(Reason.ASKS_CLUSTER, detail, answer=APIS_ANSWER)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail, suggestion=APIS_SUGGESTION)
     if info.has_external_schema and not inputs.skips_schema_validation:
         yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
 

@@ -11,7 +11,7 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
-from foretell.model.diagnostic import make_answer
+from foretell.model.diagnostic import make_suggestion
 from foretell.model.result import RemoteVersion
 from foretell.model.revision import is_pinned
 from foretell.reasons import Reason
@@ -94,7 +94,7 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) ->
         raise NotRenderable(
             f"it uses {file.url}. To download that, add it to allowedSources",
             Reason.NOT_ALLOWED,
-            answer=make_answer(allowedSources=[file.url]),
+            suggestion=make_suggestion(allowedSources=[file.url]),
         )
     return _require_url(file.url)
 
@@ -121,7 +121,7 @@ def choose_repository(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name",
             Reason.OTHER_REVISION,
-            answer=make_answer(branch=location.revision.removeprefix("refs/heads/")),
+            suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
         )
     for candidate in config.allowed_sources:
         if is_same_repository(url, candidate):
@@ -134,7 +134,7 @@ def choose_repository(
         f"its files are in {url}. If that is the repository being planned, add the URL to "
         "repoAliases. Otherwise, add it to allowedSources",
         Reason.NOT_ALLOWED,
-        answer=make_answer(**{key: [str(url)]}),
+        suggestion=make_suggestion(**{key: [str(url)]}),
     )
 
 

@@ -106,13 +106,13 @@ class RenderProblem:
     """Whether the source was rendered with a placeholder for what is missing or can't be read."""
     hidden_deployers: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
     """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
-    answer: str = field(default="", compare=False)
+    suggestion: str = field(default="", compare=False)
     """As in `Diagnostic`."""
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the render problem of a source that may be valid."""
-        return cls(error.message, error.diagnostic_reason, answer=error.answer)
+        return cls(error.message, error.diagnostic_reason, suggestion=error.suggestion)
 
     @property
     def is_failure(self) -> bool:

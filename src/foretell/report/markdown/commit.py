@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import groupby
 
-from foretell.model.commit import CommitReport, InventoryAnswers
+from foretell.model.commit import CommitReport, InventorySuggestions
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diff_groups import DiffGroup
 from foretell.report.diff_lines import format_diff_lines
@@ -95,25 +95,25 @@ def format_ending(layout: ReportLayout, budget: int) -> str:
     Each of the first two has at most `budget` characters.
     """
     about = format_about(layout.list_preexisting_facts(), budget)
-    if answers := layout.report.answers:
-        block, end = _format_answers(answers, budget), "</details>\n\n"
-        if about and not answers.is_needed:
+    if suggestions := layout.report.suggestions:
+        block, end = _format_suggestions(suggestions, budget), "</details>\n\n"
+        if about and not suggestions.is_needed:
             about = f"{about.removesuffix(end)}{block}\n\n{end}"
         else:
-            about += f"<details>\n<summary>Settings that answer this</summary>\n\n{block}\n\n{end}"
+            about += f"<details>\n<summary>Suggested settings</summary>\n\n{block}\n\n{end}"
     return f"{about}<sub>{escape_inline(layout.format_footer())}</sub>"
 
 
-def _format_answers(answers: InventoryAnswers, budget: int) -> str:
-    if len(answers.text) > budget:
+def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:
+    if len(suggestions.text) > budget:
         return (
             "The settings are too long for a comment. `foretell plan` and the job's log have them."
         )
     advice = (
-        f"Correct this, and add it to {format_code(answers.path)}, below the keys that are already "
-        "there. It counts once it's on the target branch."
+        f"Correct this, and add it to {format_code(suggestions.path)}, below the keys that are "
+        "already there. It counts once it's on the target branch."
     )
-    return f"{advice}\n\n{format_code_block(answers.text, 'yaml')}"
+    return f"{advice}\n\n{format_code_block(suggestions.text, 'yaml')}"
 
 
 def _format_changes(layout: ReportLayout, budget: int) -> str:

@@ -14,7 +14,8 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from foretell.model.diagnostic import Diagnostic
+from foretell.engine.store.rows import RepositoryRecord
+from foretell.model.diagnostic import Assumption, Diagnostic
 from foretell.model.names import TargetNames
 from foretell.model.result import Evidence, ResourceChange, SourceUse
 from foretell.reasons import Reason
@@ -22,9 +23,11 @@ from foretell.reasons import Reason
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     Evidence: {"lacks_only_deployers": "lacks_only_owners", "diagnostics": "doubts"},
     SourceUse: {"deployer": "owner", "diagnostic": "obstacle"},
-    Diagnostic: {"is_preexisting": "is_standing"},
+    Diagnostic: {"suggestion": "answer", "is_preexisting": "is_standing"},
     ResourceChange: {"deployer": "owner"},
     TargetNames: {"destination": "place"},
+    Assumption: {"suggestion": "answer"},
+    RepositoryRecord: {"suggestions": "answers"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

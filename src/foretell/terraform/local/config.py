@@ -130,7 +130,7 @@ class TerraformConfig(BaseModel):
     depends_on: list[OneLine] = []
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
     question: str = ""
-    """What discovery can't tell about this stack. Until that's answered, the result is Unknown."""
+    """What discovery can't tell about this stack. Until that's resolved, the result is Unknown."""
     question_if_no_state: str = ""
     """Discovery sets this for a guessed stack. If it has no state, the result is Unknown."""
     env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []

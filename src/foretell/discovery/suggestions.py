@@ -13,7 +13,7 @@ from foretell.model.context import merge_config
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.yaml import dump
 
-Answer = Mapping[str, Any]
+Suggestion = Mapping[str, Any]
 """Some keys of `discovery`, with their values."""
 
 _PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
@@ -32,8 +32,8 @@ _BLOCK_LEVELS = {"apps": 2, "stacks": 2, "overrides": 1, "plugins": 1}
 """How many levels below a key get a line for each entry."""
 
 
-def declare_path(path: str, entry: Any) -> Answer:
-    """Return the answer that has one line of `discovery.apps`."""
+def declare_path(path: str, entry: Any) -> Suggestion:
+    """Return the suggestion that has one line of `discovery.apps`."""
     return {"apps": {"paths": {path or ".": entry}}}
 
 
@@ -46,11 +46,11 @@ def select_inline_values(values: Mapping[str, Any]) -> dict[str, Any]:
     return {} if any(find_secret_references(selected)) else selected
 
 
-def merge_answers(answers: Iterable[Answer]) -> dict[str, Any]:
-    """Return all settings of the answers. Of two lines for a path, the longer one counts."""
+def merge_suggestions(suggestions: Iterable[Suggestion]) -> dict[str, Any]:
+    """Return all settings of the suggestions. Of two lines for a path, the longer one counts."""
     merged: dict[str, Any] = {}
-    for answer in answers:
-        for key, value in answer.items():
+    for suggestion in suggestions:
+        for key, value in suggestion.items():
             if key == "apps":
                 paths = merged.setdefault(key, {"paths": {}})["paths"]
                 for path, entry in value["paths"].items():
@@ -65,16 +65,16 @@ def merge_answers(answers: Iterable[Answer]) -> dict[str, Any]:
     return merged
 
 
-def format_answer(answer: Answer, max_width: int = sys.maxsize) -> list[str]:
+def format_suggestion(suggestion: Suggestion, max_width: int = sys.maxsize) -> list[str]:
     """Return the lines below `discovery:`, without their indentation.
 
     Lists and maps are written in flow style, unless their line would exceed `max_width`.
     """
     lines = []
     for key, comment in _COMMENTS.items():
-        if key in answer:
+        if key in suggestion:
             lines.append(f"# {comment}")
-            lines += _format_entry(key, answer[key], _BLOCK_LEVELS.get(key, 0), max_width)
+            lines += _format_entry(key, suggestion[key], _BLOCK_LEVELS.get(key, 0), max_width)
     return lines
 
 

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.answers import format_answer
+from foretell.discovery.suggestions import format_suggestion
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
@@ -138,7 +138,7 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
     "a generator's template": (OVERLAY | {"gen/a.yaml.tpl": RED}, "gen/a.yaml.tpl", False),
     "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, True),
 }
-"""The files, the one that changes, and whether an object changes with the answer."""
+"""The files, the one that changes, and whether an object changes with the suggestion."""
 
 
 def merge_inventory(branches: Branches, text: str) -> None:
@@ -175,7 +175,7 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
     assert bool(second.changes) == has_changes
 
 
-async def test_a_server_offers_and_accepts_the_same_answer(shop: Shop, database: str) -> None:
+async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, database: str) -> None:
     inventory = "discovery: {repoAliases: [GitRepository/tenant], apps: {paths: {chart: [eu]}}}"
     files = flux() | STRAY | CHART | {"inventory.yaml": inventory}
     branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
@@ -204,7 +204,7 @@ async def test_not_deployed_never_hides_what_a_deployer_reads(shop: Shop) -> Non
     assert (await plan(shop, argo(), {MANIFEST: BLUE}, "apps: []")).changes
 
 
-async def test_a_pull_request_cannot_answer_for_itself(shop: Shop) -> None:
+async def test_a_pull_request_cannot_suggestion_for_itself(shop: Shop) -> None:
     edits = {MANIFEST: BLUE, "inventory.yaml": "discovery: {apps: {paths: {apps: []}}}"}
     assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
 
@@ -439,7 +439,7 @@ def test_a_long_suggestion_is_spread_over_short_lines() -> None:
     environments = [{"name": "prod", "valuesFiles": files, "values": {}}, "dev"]
     suggestion = {"apps": {"paths": {"chart": environments}}}
 
-    _, *lines = format_answer(suggestion, max_width=60)
+    _, *lines = format_suggestion(suggestion, max_width=60)
 
     assert max(map(len, lines)) <= 60
     assert yaml.safe_load("\n".join(lines)) == suggestion

@@ -10,16 +10,16 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from foretell.discovery.answers import (
-    Answer,
+from foretell.discovery.suggestions import (
+    Suggestion,
     declare_path,
-    format_answer,
-    merge_answers,
+    format_suggestion,
+    merge_suggestions,
 )
 from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
-from foretell.model.commit import InventoryAnswers
+from foretell.model.commit import InventorySuggestions
 from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
@@ -32,21 +32,24 @@ _MAX_WIDTH = 96
 """Longer entries are spread over several lines, so that a comment doesn't scroll sideways."""
 
 
-def collect_answers(
+def collect_suggestions(
     change: PlannedChange, targets: Sequence[TargetRollup], for_files: Sequence[str]
-) -> InventoryAnswers | None:
-    """Return the block, or None if no setting helps. `for_files` are from `make_answer`."""
+) -> InventorySuggestions | None:
+    """Return the block, or None if no setting helps. `for_files` are from `make_suggestion`."""
     if change.proposals is None:
         return None  # the inventory lists its deployments, so it has no `discovery`
-    answers = [*(question.answer for question in change.questions), *map(_decode, for_files)]
-    is_needed = any(answers)
+    suggestions = [
+        *(question.suggestion for question in change.questions),
+        *map(_decode, for_files),
+    ]
+    is_needed = any(suggestions)
     for rollup in targets:
         for diagnostic in _list_warnings(rollup):
             settings = list(filter(None, _list_settings(rollup, diagnostic)))
             is_needed |= bool(settings) and not diagnostic.is_preexisting
-            answers += settings
+            suggestions += settings
 
-    merged = merge_answers(answers)
+    merged = merge_suggestions(suggestions)
     declared = get_map(change.discovery, "apps", "paths")
     if lines := _propose_lines(change.proposals, targets, declared):
         merged.setdefault("apps", {"paths": {}})["paths"].update(lines)
@@ -54,8 +57,8 @@ def collect_answers(
     if not merged:
         return None
 
-    text = "\n  ".join(["discovery:", *format_answer(merged, max_width=_MAX_WIDTH)])
-    return InventoryAnswers(change.inventory_path, text, is_needed)
+    text = "\n  ".join(["discovery:", *format_suggestion(merged, max_width=_MAX_WIDTH)])
+    return InventorySuggestions(change.inventory_path, text, is_needed)
 
 
 def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
@@ -80,23 +83,26 @@ def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
     return warnings
 
 
-def _decode(answer: str) -> dict[str, Any]:
+def _decode(suggestion: str) -> dict[str, Any]:
     with suppress(ValueError):  # there is none, or a mask has broken it
-        return dict(json.loads(answer))
+        return dict(json.loads(suggestion))
     return {}
 
 
-def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Answer]:
-    settings = _decode(diagnostic.answer)
+def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Suggestion]:
+    settings = _decode(diagnostic.suggestion)
     if config := {key: settings.pop(key) for key in _CLUSTER_KEYS if key in settings}:
         agent = rollup.agents[0].invocation.agent.name
         yield {"overrides": {f"agent:{agent}": {"jobAgentConfig": config}}}
     yield settings
-    if diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT) and not diagnostic.answer:
+    if (
+        diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT)
+        and not diagnostic.suggestion
+    ):
         yield from _declare_owned_paths(rollup)
 
 
-def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Answer]:
+def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
     """No setting makes a deployer follow this revision, but its path can be planned without it."""
     destination = rollup.names.destination if rollup.names else ""
     for use in rollup.uses:
