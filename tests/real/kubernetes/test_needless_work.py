@@ -200,16 +200,18 @@ async def test_the_api_server_starts_only_if_it_could_refuse_something(
     shop: Shop, kind: str, edit: tuple[str, str], others: dict[str, str], starts: bool
 ) -> None:
     shop.monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    trials = []
+    dry_runs = []
 
-    async def run_trial(_: object, trial: object) -> None:
-        trials.append(trial)
+    async def perform_dry_run(_: object, dry_run: object) -> None:
+        dry_runs.append(dry_run)
         raise CannotStart("it isn't installed")
 
-    shop.monkeypatch.setattr("foretell.kubernetes.findings.validation.session.run_trial", run_trial)
+    shop.monkeypatch.setattr(
+        "foretell.kubernetes.findings.validation.session.perform_dry_run", perform_dry_run
+    )
     api, _, name = kind.rpartition("/")
     pod = {"containers": [{"name": "main", "image": "web:1"}]}
     text = write_object(api, name, {"template": {"spec": pod}})
     shop.propose(make_cluster() | others | {MANIFEST: text}, {MANIFEST: text.replace(*edit)})
     assert (await shop.plan_on_laptop()).changes
-    assert bool(trials) == starts
+    assert bool(dry_runs) == starts

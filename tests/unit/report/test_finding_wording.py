@@ -14,10 +14,10 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.releases import HELM, ChartVersion, ReleaseObjects, UnreadValue
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.findings.validation.trial import (
-    Answer,
+from foretell.kubernetes.findings.validation.dry_run import (
+    DryRunResult,
+    DryRunStatus,
     StepResult,
-    TrialResult,
     Validation,
 )
 from foretell.model.finding import Check, Finding
@@ -90,7 +90,7 @@ def upgrade_chart(**facts: Any) -> Cluster:
 
 def validate(manifest: KubeObject, response: StepResult) -> Cluster:
     """Return a change that adds an object, with the API server's response to it."""
-    return Cluster([], [manifest], validation=Validation(TrialResult("1.34.3", {0: response})))
+    return Cluster([], [manifest], validation=Validation(DryRunResult("1.34.3", {0: response})))
 
 
 def invalid_status(field: str, message: str) -> str:
@@ -177,7 +177,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
             workload(replicas=-1),
             StepResult(server_side=NEGATIVE_REPLICAS, client_side=NEGATIVE_REPLICAS),
         ),
-        "api-version": validate(make("v1/Deployment", "api"), StepResult(Answer.UNSERVED)),
+        "api-version": validate(make("v1/Deployment", "api"), StepResult(DryRunStatus.UNSERVED)),
     },
     Check.REFUSED_PODS: {
         "pod-security": validate(
@@ -314,7 +314,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
         "destroyed": Terraform([DELETED_BUCKET], unguarded=["aws_s3_bucket.logs"])
     },
     Check.NOT_CHECKED: {
-        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), StepResult(Answer.NO_CRD)),
+        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), StepResult(DryRunStatus.NO_CRD)),
         "no-server": Cluster([], [CONFIG], validation=Validation(problem="CAUSE")),
         "crash": Cluster([], [CONFIG], validation=Validation(problem="CAUSE", has_crashed=True)),
     },

@@ -9,12 +9,12 @@ from foretell.errors import InvalidRequest, Unavailable
 from foretell.kubernetes.findings.cluster import ClusterInput, Transition
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
+from foretell.kubernetes.findings.validation.dry_run import DryRun, Validation
 from foretell.kubernetes.findings.validation.selection import (
     needs_server,
     plan_baseline,
-    plan_trial,
+    plan_dry_run,
 )
-from foretell.kubernetes.findings.validation.trial import Trial, Validation
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.finding import Finding, sort_findings
 from foretell.model.impact import assess_change
@@ -60,14 +60,14 @@ async def collect_findings(
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
-    trial = await isolation.run(_check_or_plan_trial, cluster)
-    if isinstance(trial, Review):
-        return trial
+    dry_run = await isolation.run(_check_or_plan_dry_run, cluster)
+    if isinstance(dry_run, Review):
+        return dry_run
     cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
     if cluster.catalog_crds:
-        trial = await isolation.run(plan_trial, cluster)
+        dry_run = await isolation.run(plan_dry_run, cluster)
     with explain_programs("to let an API server validate the change"):
-        validation = await _validate(cluster, trial, isolation, servers)
+        validation = await _validate(cluster, dry_run, isolation, servers)
     validation = replace(validation, catalog_problem=problem)
     review = Review()
     changes = (change for row in cluster.rows for change in row.changes)
@@ -79,10 +79,10 @@ async def collect_findings(
     return replace(review, findings=await isolation.run(run_checks, cluster, validation))
 
 
-def _check_or_plan_trial(cluster: ClusterInput) -> Review | Trial:
-    """Return the findings, or else a trial, if an API server could add one."""
+def _check_or_plan_dry_run(cluster: ClusterInput) -> Review | DryRun:
+    """Return the findings, or else a dry run, if an API server could add one."""
     if needs_server(Transition(cluster)):
-        return plan_trial(cluster)
+        return plan_dry_run(cluster)
     return Review(run_checks(cluster, Validation()))
 
 
@@ -101,15 +101,15 @@ async def _add_catalog(
 
 
 async def _validate(
-    cluster: ClusterInput, trial: Trial, isolation: Isolation, servers: ApiServers
+    cluster: ClusterInput, dry_run: DryRun, isolation: Isolation, servers: ApiServers
 ) -> Validation:
-    from foretell.kubernetes.findings.validation.session import run_trial  # slow to import
+    from foretell.kubernetes.findings.validation.session import perform_dry_run  # slow to import
 
     try:
-        result = await run_trial(servers, trial)
+        result = await perform_dry_run(servers, dry_run)
         if not any(failure.server_side or failure.pod for failure in result.failures.values()):
             return Validation(result)
         baseline = await isolation.run(plan_baseline, cluster, result)
-        return Validation(result, await run_trial(servers, baseline))
+        return Validation(result, await perform_dry_run(servers, baseline))
     except Unavailable as error:
         return Validation(problem=error.message, has_crashed=not isinstance(error, CannotStart))

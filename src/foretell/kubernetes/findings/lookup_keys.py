@@ -17,9 +17,9 @@ from foretell.kubernetes.findings.lookups import (
 from foretell.kubernetes.findings.operators import needs_crd
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
+from foretell.kubernetes.findings.validation.dry_run import CLAIM, POD_GUARDS, POLICIES, POLICY
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
-from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, POLICIES, POLICY
 
 _POLICY_LOOKUP_KEY = LookupKey((POLICY[1],))
 

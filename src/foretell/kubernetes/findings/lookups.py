@@ -31,7 +31,7 @@ from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
-from foretell.kubernetes.findings.validation.trial import CLAIM, POD_GUARDS, QUOTA, SERVICE
+from foretell.kubernetes.findings.validation.dry_run import CLAIM, POD_GUARDS, QUOTA, SERVICE
 from foretell.text.nested import (
     FieldPath,
     find_differences,

@@ -26,7 +26,7 @@ from foretell.kubernetes.findings import (
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.lookups import Lookup
-from foretell.kubernetes.findings.validation.trial import Validation
+from foretell.kubernetes.findings.validation.dry_run import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
 from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
 from foretell.secrets.masking import mask_credentials

@@ -10,8 +10,8 @@ from urllib.parse import quote
 
 from foretell.errors import Unavailable
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
+from foretell.kubernetes.findings.validation.dry_run import CLAIM, POLICY_GROUP, QUOTA, DryRunStatus
 from foretell.kubernetes.findings.validation.stand_ins import make_merge_patch
-from foretell.kubernetes.findings.validation.trial import CLAIM, POLICY_GROUP, QUOTA, Answer
 from foretell.system.api_server import ApiServer
 from foretell.system.http import UNAVAILABLE_STATUSES, Response
 from foretell.text.exact_json import dumps
@@ -28,7 +28,7 @@ _NEVER_STORED = {
     (POLICY_GROUP, "MutatingWebhookConfiguration"),
     (POLICY_GROUP, "ValidatingWebhookConfiguration"),
     ("apiregistration.k8s.io", "APIService"),
-    # These would outlive a trial, or change the other objects.
+    # These would outlive a dry run, or change the other objects.
     (POLICY_GROUP, "MutatingAdmissionPolicy"),
     (POLICY_GROUP, "MutatingAdmissionPolicyBinding"),
     ("networking.k8s.io", "ServiceCIDR"),
@@ -54,8 +54,8 @@ def get_namespace(value: KubeObject) -> str:
     return str(value["metadata"].get("namespace") or "default")
 
 
-class TrialClient:
-    """A client for one trial. Raises Unavailable if the server doesn't respond.
+class DryRunClient:
+    """A client for one dry run. Raises Unavailable if the server doesn't respond.
 
     `stored` has the objects that it has written, by their path.
     """
@@ -65,7 +65,7 @@ class TrialClient:
         self._http, self._groups = server.http, server.api_versions
         self._resources: dict[str, dict[str, _Resource]] = {}
 
-    async def find_missing_api(self, value: KubeObject) -> Answer | None:
+    async def find_missing_api(self, value: KubeObject) -> DryRunStatus | None:
         """Return why the server can't take the object, or None if it serves its kind."""
         api_version, kind = str(value["apiVersion"]), value["kind"]
         if kind in await self._discover(api_version):
@@ -76,11 +76,11 @@ class TrialClient:
                 read_group_kind(item) == CRD and _read_defined_kind(item) == (group, kind)
                 for item in self.stored.values()
             )
-            return Answer.UNSERVED if is_defined or "." not in group else Answer.NO_CRD
+            return DryRunStatus.UNSERVED if is_defined or "." not in group else DryRunStatus.NO_CRD
         serving = [item for item in self._groups[group] if kind in await self._discover(item)]
         is_stable = any(not _PRERELEASE.search(item) for item in serving)
         is_uncertain = not is_stable and (serving or _PRERELEASE.search(api_version))
-        return Answer.PRERELEASE if is_uncertain else Answer.UNSERVED
+        return DryRunStatus.PRERELEASE if is_uncertain else DryRunStatus.UNSERVED
 
     async def is_namespaced(self, value: KubeObject) -> bool:
         """Return whether the object's kind is served, and has namespaces."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from foretell.kubernetes.findings.validation.trial import StepResult
+from foretell.kubernetes.findings.validation.dry_run import StepResult
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import FieldPath, get_field, get_maps
 

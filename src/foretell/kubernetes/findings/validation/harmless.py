@@ -6,7 +6,7 @@ A plan with only such updates doesn't start one. Keep it short: a wrong entry hi
 import re
 
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
-from foretell.kubernetes.findings.validation.trial import POLICIES
+from foretell.kubernetes.findings.validation.dry_run import POLICIES
 from foretell.text.nested import FieldPath, find_differences, get_at
 
 POD_SECURITY_LABEL = "pod-security.kubernetes.io/enforce"

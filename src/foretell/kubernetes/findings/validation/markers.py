@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
-from foretell.kubernetes.findings.validation.trial import (
+from foretell.kubernetes.findings.validation.dry_run import (
     LIMIT_RANGE,
     POLICY_GROUP,
     QUOTA,
@@ -37,7 +37,7 @@ def make_object(api_version: str, kind: str, name: str, **fields: Any) -> KubeOb
 def make_marker(kind: GroupKind, prefix: str, number: int) -> Marker:
     """Return the marker for a kind that admission caches. Policies and bindings share one.
 
-    Its names start with `prefix`, so that the objects of a trial can't get in its way.
+    Its names start with `prefix`, so that the objects of a dry run can't get in its way.
     """
     name = f"{prefix}-{kind[1].lower()}"
     text = f"{number}0001"  # as a quantity, it isn't shortened

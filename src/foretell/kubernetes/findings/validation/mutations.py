@@ -13,9 +13,14 @@ from typing import Any
 
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.findings.validation.dry_run import (
+    POD_GUARDS,
+    POLICIES,
+    POLICY,
+    POLICY_GROUP,
+)
 from foretell.kubernetes.findings.validation.errors import FieldProblem
 from foretell.kubernetes.findings.validation.harmless import enforces_pod_security
-from foretell.kubernetes.findings.validation.trial import POD_GUARDS, POLICIES, POLICY, POLICY_GROUP
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 from foretell.text.patterns import matches_glob
 

@@ -24,20 +24,20 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
-from foretell.kubernetes.findings.validation.harmless import is_harmless
-from foretell.kubernetes.findings.validation.stand_ins import StandIns
-from foretell.kubernetes.findings.validation.trial import (
+from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
     POD_GUARDS,
     POLICIES,
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
-    Trial,
-    TrialResult,
-    TrialStep,
+    DryRun,
+    DryRunResult,
+    DryRunStep,
     read_parameter_kind,
 )
+from foretell.kubernetes.findings.validation.harmless import is_harmless
+from foretell.kubernetes.findings.validation.stand_ins import StandIns
 from foretell.model.result import Action, ResourceChange
 from foretell.text.nested import find_strings, get_field, get_map, get_maps, is_equal
 
@@ -129,7 +129,7 @@ def _runs_on_demand(item: ClusterObject) -> bool:
     return bool(phases) and all(phase.startswith("test") for phase in phases)
 
 
-def list_baseline(cluster: Transition, result: TrialResult) -> list[ClusterObject]:
+def list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObject]:
     """Return the current version of each refused object, and some current objects like it."""
     candidates = list_candidates(cluster)
     items = []
@@ -148,28 +148,28 @@ def needs_server(cluster: Transition) -> bool:
     return not all(is_harmless(item.before, item.after, cluster.after) for item in candidates)
 
 
-def plan_trial(cluster_input: ClusterInput) -> Trial:
-    """Return the trial of the change. Its first steps are those of `list_candidates`."""
+def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
+    """Return the dry run of the change. Its first steps are those of `list_candidates`."""
     cluster = Transition(cluster_input)
     pairs = [
         (item.before if item.is_update else None, item.after) for item in list_candidates(cluster)
     ]
-    return _make_trial(pairs, cluster, cluster.after)
+    return _make_dry_run(pairs, cluster, cluster.after)
 
 
-def plan_baseline(cluster_input: ClusterInput, result: TrialResult) -> Trial:
-    """Return a trial that changes nothing. Its first steps are those of `list_baseline`."""
+def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
+    """Return a dry run that changes nothing. Its first steps are those of `list_baseline`."""
     cluster = Transition(cluster_input)
     pairs = [(item, item) for item in list_baseline(cluster, result)]
-    return _make_trial(pairs, cluster, cluster.before)
+    return _make_dry_run(pairs, cluster, cluster.before)
 
 
-def _make_trial(
+def _make_dry_run(
     pairs: Sequence[tuple[ClusterObject | None, ClusterObject]],
     cluster: Transition,
     state: ClusterState,
-) -> Trial:
-    """Return the trial of pairs of an old and a new object. `state` is the side that is judged."""
+) -> DryRun:
+    """Return the dry run for pairs of old and new objects. `state` is the judged side."""
     judged = [item for _, item in pairs]
     known = set(judged)
     context = [item for item in dict.fromkeys(_list_context(judged, state)) if item not in known]
@@ -177,7 +177,7 @@ def _make_trial(
     is_proposed_side = state is cluster.after
     rivals = _list_rival_services(judged, cluster) if is_proposed_side else []
     # Unless a rule can read the names of namespaces, they're replaced. Targets that differ only in
-    # these names then have equal trials, which run once.
+    # these names then have equal dry runs, which run once.
     stand_ins = StandIns(
         cluster.input.placeholders,
         renames_namespaces=all(
@@ -190,15 +190,15 @@ def _make_trial(
     def prepare(item: ClusterObject | None) -> KubeObject | None:
         return stand_ins.prepare(item.value) if item else None
 
-    steps = [TrialStep(prepare(old), prepare(new)) for old, new in pairs]
-    steps += (TrialStep(value, value, is_context=True) for value in map(prepare, context))
-    steps += (TrialStep(prepare(item), None, is_context=True) for item in rivals)
+    steps = [DryRunStep(prepare(old), prepare(new)) for old, new in pairs]
+    steps += (DryRunStep(value, value, is_context=True) for value in map(prepare, context))
+    steps += (DryRunStep(prepare(item), None, is_context=True) for item in rivals)
     for index, (old, new) in enumerate(pairs):
         if old and new.identity.group_kind == CLAIM:
             steps[index], name = _assign_class(steps[index], state)
             if not any(item.identity.name == name for item in state.list_kind(STORAGE_CLASS)):
-                steps.append(TrialStep(_make_class(name), _make_class(name), is_context=True))
-    return Trial(tuple(steps), cluster.input.kube_version)
+                steps.append(DryRunStep(_make_class(name), _make_class(name), is_context=True))
+    return DryRun(tuple(steps), cluster.input.kube_version)
 
 
 def _list_context(
@@ -263,7 +263,7 @@ def _list_rival_services(
     return list(dict.fromkeys(rivals))
 
 
-def _assign_class(step: TrialStep, cluster: ClusterState) -> tuple[TrialStep, str]:
+def _assign_class(step: DryRunStep, cluster: ClusterState) -> tuple[DryRunStep, str]:
     """Give a claim the class that the cluster has assigned to it, and return its name."""
     assert step.before is not None
     assert step.after is not None

@@ -1,4 +1,4 @@
-"""Run a trial: store the current objects, apply the proposed ones, and remove them all again."""
+"""Perform a dry run: store the current objects, apply the proposed ones, and remove them."""
 
 import asyncio
 from collections.abc import Collection, Sequence
@@ -9,13 +9,11 @@ from foretell.errors import ForetellError, Unavailable
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_group_kind
 from foretell.kubernetes.findings.validation.client import (
     POLL_SECONDS,
-    TrialClient,
+    DryRunClient,
     get_namespace,
     is_accepted,
 )
-from foretell.kubernetes.findings.validation.markers import make_marker, make_object
-from foretell.kubernetes.findings.validation.stand_ins import make_pod
-from foretell.kubernetes.findings.validation.trial import (
+from foretell.kubernetes.findings.validation.dry_run import (
     DEFINITIONS,
     LIMIT_RANGE,
     POD_GUARDS,
@@ -24,12 +22,14 @@ from foretell.kubernetes.findings.validation.trial import (
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
+    DryRun,
+    DryRunResult,
+    DryRunStep,
     StepResult,
-    Trial,
-    TrialResult,
-    TrialStep,
     read_parameter_kind,
 )
+from foretell.kubernetes.findings.validation.markers import make_marker, make_object
+from foretell.kubernetes.findings.validation.stand_ins import make_pod
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
 from foretell.system.http import Response
@@ -41,23 +41,23 @@ _MARKER_SECONDS = (2, 6, 18)
 _GUARDS = (*POD_GUARDS, *POLICIES)
 
 
-async def run_trial(servers: ApiServers, trial: Trial) -> TrialResult:
-    """Return the result of a trial, or of an equal one.
+async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
+    """Return the result of a dry run, or of an equal one.
 
-    Raises CannotStart, or Unavailable if two servers in a row fail during the trial.
+    Raises CannotStart, or Unavailable if two servers in a row fail during the dry run.
     """
 
-    async def run_once() -> TrialResult:
-        async with servers.borrow(trial.kube_version) as server:
+    async def run_once() -> DryRunResult:
+        async with servers.borrow(dry_run.kube_version) as server:
             try:
                 async with asyncio.timeout(_TIMEOUT_SECONDS):
-                    return await _Session(server, trial.steps).run()
+                    return await _Session(server, dry_run.steps).run()
             except TimeoutError as error:
                 raise Unavailable("it didn't finish in time") from error
             except ForetellError as error:
                 raise Unavailable("it stopped responding") from error
 
-    async def run_twice() -> TrialResult:
+    async def run_twice() -> DryRunResult:
         try:
             return await run_once()
         except CannotStart:
@@ -68,22 +68,22 @@ async def run_trial(servers: ApiServers, trial: Trial) -> TrialResult:
             except CannotStart:
                 raise crash from None
 
-    content = dumps([[step.before, step.after, step.is_context] for step in trial.steps])
-    key = digest("trial", trial.kube_version, content)
+    content = dumps([[step.before, step.after, step.is_context] for step in dry_run.steps])
+    key = digest("trial", dry_run.kube_version, content)
     return await servers.results.get_or_create(key, run_twice)
 
 
 class _Session:
-    """One trial on a server that no one else uses."""
+    """One dry run on a server that no one else uses."""
 
-    def __init__(self, server: ApiServer, steps: Sequence[TrialStep]) -> None:
+    def __init__(self, server: ApiServer, steps: Sequence[DryRunStep]) -> None:
         self._server, self._steps = server, steps
-        self._client = TrialClient(server)
+        self._client = DryRunClient(server)
         self._namespaces: dict[str, Response] = {}
         self._failures: dict[int, StepResult] = {}
         self._stored: set[int] = set()
 
-    async def run(self) -> TrialResult:
+    async def run(self) -> DryRunResult:
         """Return the result, and leave the server empty."""
         kinds = {read_group_kind(step.after or step.before or {}) for step in self._steps}
         others = kinds - {*DEFINITIONS, *_GUARDS}
@@ -110,7 +110,7 @@ class _Session:
         await self._apply([SERVICE], only=set(self._failures))
         if self._server.is_reusable:
             await self._remove_all(kinds)
-        return TrialResult(self._server.version, self._failures, frozenset(self._stored))
+        return DryRunResult(self._server.version, self._failures, frozenset(self._stored))
 
     async def _store(self, kinds: Collection[GroupKind]) -> None:
         """Store the current versions. One that is refused makes the proposed one a new object."""
@@ -135,8 +135,8 @@ class _Session:
 
     async def _prepare(self, value: KubeObject) -> StepResult | None:
         """Create the object's namespace. Return why the object can't be sent, or None."""
-        if answer := await self._client.find_missing_api(value):
-            return StepResult(answer)
+        if status := await self._client.find_missing_api(value):
+            return StepResult(status)
         response = await self._create_namespace(value)
         if response is None or is_accepted(response):
             return None
@@ -176,7 +176,7 @@ class _Session:
 
     async def _wait_for_marker(self, kind: GroupKind, seconds: float) -> bool:
         """Write a new marker, and return whether admission sees it in time."""
-        client = TrialClient(self._server)  # markers stay on the server
+        client = DryRunClient(self._server)  # markers stay on the server
         marker = make_marker(kind, self._server.marker_name, next(self._server.numbers))
         for value in marker.objects:
             if await client.find_missing_api(value):

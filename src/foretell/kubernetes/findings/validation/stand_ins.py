@@ -9,7 +9,7 @@ from typing import Any
 from foretell.kubernetes.diff.identity import CRD, KubeObject, read_group_kind
 from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved
-from foretell.kubernetes.findings.validation.trial import POLICY, SERVICE
+from foretell.kubernetes.findings.validation.dry_run import POLICY, SERVICE
 from foretell.text.nested import FieldPath, get_at, get_field, get_map, get_maps, map_strings
 
 _SECRET = ("", "Secret")
@@ -21,7 +21,7 @@ _SCHEMA_VALUES = ("default", "enum", "example")
 
 
 class StandIns:
-    """Replaces values of one trial. Equal values get equal stand-ins."""
+    """Replaces values of one dry run. Equal values get equal stand-ins."""
 
     def __init__(self, placeholders: Collection[str], *, renames_namespaces: bool) -> None:
         self._placeholders, self._renames_namespaces = placeholders, renames_namespaces

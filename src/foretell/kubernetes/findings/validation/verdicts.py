@@ -25,6 +25,14 @@ from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.pods import format_field
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import ASSIGNED_FIELDS
+from foretell.kubernetes.findings.validation.dry_run import (
+    POLICIES,
+    POLICY,
+    SERVICE,
+    DryRunResult,
+    DryRunStatus,
+    Validation,
+)
 from foretell.kubernetes.findings.validation.errors import (
     UNKNOWN_FIELD,
     FieldProblem,
@@ -41,14 +49,6 @@ from foretell.kubernetes.findings.validation.selection import (
     list_candidates,
 )
 from foretell.kubernetes.findings.validation.stand_ins import find_unknown_values
-from foretell.kubernetes.findings.validation.trial import (
-    POLICIES,
-    POLICY,
-    SERVICE,
-    Answer,
-    TrialResult,
-    Validation,
-)
 from foretell.model.finding import NOT_VALIDATED, Check, Severity
 from foretell.secrets.masking import MASK
 from foretell.text.nested import FieldPath, find_differences, find_maps, get_at, get_map, get_maps
@@ -107,7 +107,7 @@ def list_verdicts(
         yield replace(report_unchecked(f"{item} is encrypted"), subject=item.identity)
 
 
-def find_accepted_updates(cluster: ClusterInput, result: TrialResult) -> frozenset[str]:
+def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozenset[str]:
     """Return the titles of the objects that the server has updated despite `immutable_fields`."""
     accepted = set()
     for index, candidate in enumerate(list_candidates(Transition(cluster))):
@@ -124,8 +124,8 @@ def find_accepted_updates(cluster: ClusterInput, result: TrialResult) -> frozens
 @dataclass(frozen=True)
 class _Judge:
     cluster: Transition
-    result: TrialResult
-    baseline: TrialResult | None
+    result: DryRunResult
+    baseline: DryRunResult | None
 
     def run(self, built_in: Sequence[RawFinding]) -> Iterator[RawFinding]:
         unchecked = defaultdict[tuple[str, str], list[ClusterObject]](list)
@@ -170,8 +170,8 @@ class _Judge:
     def _judge(self, index: int, candidate: Candidate) -> tuple[list[RawFinding], str]:
         """Return the findings of an object, and what couldn't be checked."""
         item, failure = candidate.after, self.result.failures.get(index)
-        if failure and failure.answer is not Answer.REFUSED:
-            return self._judge_missing_api(candidate, failure.answer)
+        if failure and failure.status is not DryRunStatus.REFUSED:
+            return self._judge_missing_api(candidate, failure.status)
         findings, skip_reason = [], ""
         unknown = list(find_unknown_values(item.value, self.cluster.input.placeholders))
         if any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in unknown):
@@ -193,16 +193,16 @@ class _Judge:
         return findings, skip_reason
 
     def _judge_missing_api(
-        self, candidate: Candidate, answer: Answer
+        self, candidate: Candidate, status: DryRunStatus
     ) -> tuple[list[RawFinding], str]:
         item, api_version = candidate.after, candidate.after.value["apiVersion"]
-        if answer is Answer.NO_CRD:
+        if status is DryRunStatus.NO_CRD:
             is_deployer_kind = is_deployer(item) or item.identity.group_kind == PROJECT
             return [], "" if is_deployer_kind else "no CRD in the manifests"
         peers = self.cluster.before.list_kind(item.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
-        if answer is Answer.PRERELEASE or is_in_use or self._version_skip_reason:
+        if status is DryRunStatus.PRERELEASE or is_in_use or self._version_skip_reason:
             return [], f"{server} doesn't serve `{api_version}`"
         message = f"{item}: `{api_version}` has no kind `{item.identity.kind}`"
         finding = item.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)

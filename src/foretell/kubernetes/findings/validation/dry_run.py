@@ -27,7 +27,7 @@ def read_parameter_kind(policy: KubeObject) -> GroupKind | None:
 
 
 @dataclass(frozen=True, slots=True)
-class TrialStep:
+class DryRunStep:
     """Store `before`, and then apply `after`. Either may be None.
 
     With `is_context`, the object is only there because others need it.
@@ -39,14 +39,14 @@ class TrialStep:
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
-    """One deployment to an empty cluster. Equal trials have equal results."""
+class DryRun:
+    """One deployment to an empty cluster. Equal dry runs have equal results."""
 
-    steps: tuple[TrialStep, ...]
+    steps: tuple[DryRunStep, ...]
     kube_version: str = ""
 
 
-class Answer(Enum):
+class DryRunStatus(Enum):
     """How the server responded to a request."""
 
     REFUSED = auto()
@@ -65,7 +65,7 @@ class StepResult:
     header. The pod is tried only if one of them succeeds.
     """
 
-    answer: Answer = Answer.REFUSED
+    status: DryRunStatus = DryRunStatus.REFUSED
     server_side: str = field(default="", repr=False)
     client_side: str = field(default="", repr=False)
     warnings: str = field(default="", repr=False)
@@ -73,7 +73,7 @@ class StepResult:
 
 
 @dataclass(frozen=True, slots=True)
-class TrialResult:
+class DryRunResult:
     """The steps that weren't accepted, by their index, and the version of the server.
 
     `stored` are the steps whose `before` was stored as it's written, so that they're updates.
@@ -91,8 +91,8 @@ class Validation:
     Without a `result`, `problem` says why. `has_crashed` means that the objects may be the reason.
     """
 
-    result: TrialResult | None = None
-    baseline: TrialResult | None = None
+    result: DryRunResult | None = None
+    baseline: DryRunResult | None = None
     problem: str = ""
     has_crashed: bool = False
     catalog_problem: str = ""
