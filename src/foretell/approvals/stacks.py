@@ -271,7 +271,7 @@ class StackApplier:
                 apply_options=options if cli.needs_var_files_on_apply else (),
                 early_variables=options if cli.evaluates_variables_early else (),
             ),
-            partial(self._judge, context),
+            partial(self._evaluate_rules, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,
             merged=MergedStack(
@@ -289,7 +289,7 @@ class StackApplier:
         outcome = await apply_approved(apply, runner.tools.settings, masker, control)
         return outcome, masker.rules
 
-    async def _judge(
+    async def _evaluate_rules(
         self, context: DispatchContext, result: KindResult, _: StateBackend
     ) -> Sequence[Verdict]:
         runner = self.repository.runner

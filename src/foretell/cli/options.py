@@ -40,7 +40,8 @@ WorkspaceOption = Annotated[
 ValidateOption = Annotated[
     bool,
     typer.Option(
-        "--validate/--no-validate", help="Let a private kube-apiserver judge the changed objects."
+        "--validate/--no-validate",
+        help="Let a private kube-apiserver validate the changed objects.",
     ),
 ]
 ContextLinesOption = Annotated[

@@ -1,4 +1,4 @@
-"""Add what was assumed about a target to its outcome, before anything judges that (ADR 41).
+"""Add what was assumed about a target to its outcome, before anything evaluates that (ADR 41).
 
 An assumed render can show a change, but proves nothing. So its findings don't block, and it's
 incomplete input for a mandatory rule. An error blocks only if no deployer could avoid it.

@@ -1,4 +1,4 @@
-"""Judge a change under the base's config too, if the head has another (ADR 30)."""
+"""Evaluate a change under the base's config too, if the head has another (ADR 30)."""
 
 import os
 from collections.abc import Iterable, Iterator, Sequence

@@ -11,9 +11,9 @@ from datetime import timedelta
 from functools import partial
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.evaluation import evaluate_response
 from foretell.engine.fan_out import build_targets
 from foretell.engine.invoke import Requeue, abandon_invocation, run_attempt
-from foretell.engine.judge import judge_response
 from foretell.engine.store.rows import (
     FinalStatus,
     PlanInputs,
@@ -268,24 +268,24 @@ class _PlanRun:
     async def _finish(
         self, invocation: Invocation, response: Done | FinalStatus
     ) -> _FinishedInvocation:
-        """Judge the response and its parts, and keep their results."""
+        """Evaluate the response and its parts, and keep their results."""
         runner = self._runner
         gate = None
         if runner.validator:
             gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
         async with self._rule_slots:
-            judgment = await judge_response(gate, self._policies, invocation.context, response)
-        if isinstance(judgment.response, FinalStatus):
-            state = _make_state(invocation.id, invocation.context.agent, judgment.response)
-            return _FinishedInvocation(replace(state, verdicts=judgment.verdicts))
+            evaluation = await evaluate_response(gate, self._policies, invocation.context, response)
+        if isinstance(evaluation.response, FinalStatus):
+            state = _make_state(invocation.id, invocation.context.agent, evaluation.response)
+            return _FinishedInvocation(replace(state, verdicts=evaluation.verdicts))
         part_states = []
-        for part in judgment.parts:
+        for part in evaluation.parts:
             target_id = part.make_target_id(invocation.target_id)
             own = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
             state = self._record_outcome(own, part.done, part.verdicts)
             # Drop the part's results, because they have real values.
             part_states.append((replace(part, done=Done(())), state))
-        state = self._record_outcome(invocation, judgment.response, judgment.verdicts)
+        state = self._record_outcome(invocation, evaluation.response, evaluation.verdicts)
         return _FinishedInvocation(state, part_states)
 
     def _record_outcome(

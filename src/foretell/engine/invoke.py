@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.baseline import add_baseline
-from foretell.engine.judge import Judgment, judge_response
+from foretell.engine.evaluation import Evaluation, evaluate_response
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, Step
 from foretell.engine.undeployed import exempt_undeployed_changes
@@ -64,9 +64,9 @@ async def invoke(
         if invocation.has_policies:
             async with store.begin() as tx:
                 policies = await tx.list_policies(invocation.context.workspace_id)
-        judgment = await judge_response(gate, policies, invocation.context, response)
+        evaluation = await evaluate_response(gate, policies, invocation.context, response)
         async with store.begin() as tx:
-            is_saved = await _save_judgment(tx, invocation, judgment, clock.now())
+            is_saved = await _save_evaluation(tx, invocation, evaluation, clock.now())
     if not is_saved:
         # The plan was stopped during the call, so clean up what the agent just created.
         await abandon_invocation(agents, invocation)
@@ -83,16 +83,18 @@ async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> boo
     return is_saved
 
 
-async def _save_judgment(tx: Tx, invocation: Invocation, judgment: Judgment, now: datetime) -> bool:
+async def _save_evaluation(
+    tx: Tx, invocation: Invocation, evaluation: Evaluation, now: datetime
+) -> bool:
     """Save the response with its verdicts, and enqueue `settle`. Return False if it has ended."""
-    if isinstance(judgment.response, Done):
-        if not await tx.save_done(invocation.id, judgment.response, judgment.verdicts, now):
+    if isinstance(evaluation.response, Done):
+        if not await tx.save_done(invocation.id, evaluation.response, evaluation.verdicts, now):
             return False
-        await tx.insert_parts(invocation.target_id, invocation.id, judgment.parts, now)
+        await tx.insert_parts(invocation.target_id, invocation.id, evaluation.parts, now)
     else:
-        if not await tx.save_final_status(invocation.id, judgment.response, now):
+        if not await tx.save_final_status(invocation.id, evaluation.response, now):
             return False
-        await tx.insert_verdicts(invocation.id, judgment.verdicts, now)
+        await tx.insert_verdicts(invocation.id, evaluation.verdicts, now)
     await tx.enqueue([Job(Step.SETTLE, invocation.plan_id)])
     return True
 

@@ -65,7 +65,7 @@ class PolicyGate:
     ) -> tuple[tuple[Verdict, ...], list[PlannedPart]]:
         """Return the verdicts on `done`, and its parts with theirs. Parts share their policies."""
         if isinstance(done, FinalStatus):
-            return await self._judge_unplanned(policies, context, done), []
+            return await self._evaluate_unplanned(policies, context, done), []
         slots = asyncio.Semaphore(_MAX_PART_EVALUATIONS)
 
         async def evaluate_if_needed(outcome: Done) -> tuple[Verdict, ...]:
@@ -91,7 +91,7 @@ class PolicyGate:
                 verdicts += await self._evaluate_as(rules, _with_identity(context, identity), done)
         return merge_verdicts(verdicts)
 
-    async def _judge_unplanned(
+    async def _evaluate_unplanned(
         self, policies: Sequence[Policy], context: DispatchContext, final: FinalStatus
     ) -> tuple[Verdict, ...]:
         # An error fails the check already. Only a plan of two revisions has affected targets.

@@ -159,7 +159,7 @@ class Vocabulary:
 class InputFinder:
     """Records what the sources of two revisions read, once for all targets.
 
-    `validates` says whether an API server judges the change, which needs more sources.
+    `validates` says whether an API server validates the change, which needs more sources.
     """
 
     def __init__(self, changes: Changes, isolation: Isolation, *, validates: bool = False) -> None:

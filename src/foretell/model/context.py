@@ -196,7 +196,7 @@ class DispatchContext:
     agent may then skip the sources that are the same in both, unless `plans_all` is set. With
     `needs_all_objects`, an affected target or part has to include their objects, for the rules.
     If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
-    The engine adds the `assumption` and the `amendments` to the outcome before it's judged.
+    The engine adds the `assumption` and the `amendments` to the outcome before it's evaluated.
 
     `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
     lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects

@@ -195,8 +195,8 @@ class Finding:
     be empty. `message` can be read without them, and has code in backticks.
 
     The other fields repeat those parts of the message that reports lay out themselves. `reason`
-    says why a workload is down, or why no plan of this repository can check something. `judge` is
-    the API server that has refused the object, and `snippet` is code to paste.
+    says why a workload is down, or why no plan of this repository can check something. `validator`
+    is the API server that has refused the object, and `snippet` is code to paste.
     """
 
     severity: Severity
@@ -205,18 +205,18 @@ class Finding:
     field: str
     message: str
     reason: str = ""
-    judge: str = ""
+    validator: str = ""
     snippet: str = ""
 
     @property
     def statement(self) -> str:
-        """The message without the judge and the snippet."""
-        return self.message.removesuffix(format_message_ending(self.judge, self.snippet))
+        """The message without the validator and the snippet."""
+        return self.message.removesuffix(format_message_ending(self.validator, self.snippet))
 
 
-def format_message_ending(judge: str = "", snippet: str = "") -> str:
-    """Return the end of a finding's message that has this judge and this snippet."""
-    return (f" ({judge})" if judge else "") + (f"\n```\n{snippet}\n```" if snippet else "")
+def format_message_ending(validator: str = "", snippet: str = "") -> str:
+    """Return the end of a finding's message that has this validator and this snippet."""
+    return (f" ({validator})" if validator else "") + (f"\n```\n{snippet}\n```" if snippet else "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -210,7 +210,7 @@ def _document_to_dict(document: KindDocument) -> dict[str, Any]:
     }
 
 
-def judge_findings(
+def evaluate_findings(
     results: Iterable[KindChanges], diagnostics: Iterable[Diagnostic] = ()
 ) -> tuple[Verdict, ...]:
     """Return a mandatory denial for each check with a finding that fails. An admin can override.

@@ -26,7 +26,7 @@ from foretell.text.nested import get_map
 
 @dataclass(frozen=True, slots=True)
 class PlannedChange:
-    """What to plan for the `changes` between the revisions `base` and `head`, and how to judge it.
+    """What to plan for the `changes` between `base` and `head`, and how to evaluate it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
     the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,

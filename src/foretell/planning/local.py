@@ -2,7 +2,7 @@
 
 The inventory and the charts are read at both revisions, so a plan also shows added and removed
 targets. Policies are read from the base revision, and the head revision can only add to them.
-Otherwise, a change could remove the rule that denies it. A pull request is judged more strictly:
+Otherwise, a change could remove the rule that denies it. A pull request is evaluated more strictly:
 see `pull_request.py`.
 """
 

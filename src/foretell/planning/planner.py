@@ -26,7 +26,7 @@ def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: st
 
 @dataclass(frozen=True)
 class Planner:
-    """Plans deployments for one request, and judges them by `policies`. `workspace` is a slug.
+    """Plans deployments for one request, and evaluates the `policies`. `workspace` is a slug.
 
     Reports don't have the whole objects. Those of all rounds are in `invocations` and `results`.
     """

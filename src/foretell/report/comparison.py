@@ -15,7 +15,7 @@ from foretell.model.rollup import (
     aggregate_target,
 )
 from foretell.model.summary import Summary, describe_changes, summarize
-from foretell.model.verdict import judge_findings
+from foretell.model.verdict import evaluate_findings
 from foretell.report.destinations import Destinations
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
@@ -118,7 +118,7 @@ def make_unnamed_target(result: ResultState) -> TargetRollup:
                 agent,
                 Status.COMPLETED,
                 results=(result,),
-                verdicts=judge_findings([result]),
+                verdicts=evaluate_findings([result]),
             ),
         ),
     )

@@ -32,7 +32,7 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
         FindingLine(
             Severity.BREAKS,
             "Inventory and rules",
-            ". The target branch's version judges this change. After the merge, these apply:",
+            ". The target branch's version applies to this change. After the merge, these apply:",
             items=report.inventory_changes,
         ),
         FindingLine(

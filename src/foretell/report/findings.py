@@ -148,7 +148,7 @@ def _get_note(finding: Finding, rollup: TargetRollup) -> str:
 
 def _make_line(finding: Finding, note: str) -> FindingLine:
     severity, label = finding.severity, LABELS[finding.severity]
-    note = ", ".join(filter(None, (note, finding.judge)))  # one pair of brackets is enough
+    note = ", ".join(filter(None, (note, finding.validator)))  # one pair of brackets is enough
     if severity is not Severity.FAILS and finding.check == Check.LOST_DATA:
         severity, label, note = Severity.FAILS, LOSES_DATA, ""
     elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:

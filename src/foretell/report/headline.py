@@ -276,7 +276,7 @@ class _Writer:
                     key = verdict.rule, verdict.status
                     hits_by_rule.setdefault(key, []).append((rollup, None))
         for (rule, status), hits in hits_by_rule.items():
-            verb = "can't judge" if status is VerdictStatus.ERRORED else "denies"
+            verb = "can't evaluate" if status is VerdictStatus.ERRORED else "denies"
             text = f"The rule {quote_name(rule)} {verb} {self._name(hits)[0]}"
             targets = [rollup for rollup, _ in hits]
             yield _Problem(self._locate(Headline(text, DisplayStatus.BLOCKED), targets))

@@ -1,8 +1,8 @@
 """Sum up the report of a commit in one word, by which a workflow may merge it.
 
 People merge `none` and `routine` unseen, and the author of the change may be hostile. So this
-module lists what is harmless, and everything else needs review. It judges the objects. The agents
-judge the templates and values behind them: see `Evidence.is_fully_shown`.
+module lists what is harmless, and everything else needs review. It evaluates the objects. The
+agents evaluate the templates and values behind them: see `Evidence.is_fully_shown`.
 """
 
 import re

@@ -67,7 +67,7 @@ def _find_random_parts(value: str) -> list[str]:
     tokens = find_tokens(text)
     if text != value or not _ONE_WORD.fullmatch(value):
         return tokens
-    # A licence key, a UUID or a password with symbols has parts that are too short to judge.
+    # A licence key, a UUID or a password with symbols has parts that are too short to classify.
     may_be_grouped = len(value) >= _MIN_GROUPED_LENGTH and any(map(str.isdigit, value))
     if may_be_grouped and not resembles_name(value):
         tokens += find_tokens(_SYMBOL.sub("", value))

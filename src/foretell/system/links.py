@@ -34,7 +34,7 @@ def restore_links(root: Path) -> None:
 
 
 def _stays_inside(link: Path, root: Path) -> bool:
-    """Judge only by the link's text. A `..` after a name is refused: that name may be a link."""
+    """Decide only by the link's text. A `..` after a name is refused: that name may be a link."""
     target = link.readlink()
     descends = ".." not in dropwhile(lambda part: part == "..", target.parts)
     return descends and Path(os.path.normpath(link.parent / target)).is_relative_to(root)

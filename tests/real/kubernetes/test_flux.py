@@ -197,7 +197,7 @@ async def test_variables_artifacts_and_templates_work_in_child_processes(planner
     assert "failed to decode Kubernetes YAML from tenants/red/b.yaml" in done.failure
 
 
-async def test_a_mandatory_rule_cannot_judge_a_new_use_of_a_secret(planner: Planner) -> None:
+async def test_a_mandatory_rule_cannot_evaluate_a_new_use_of_a_secret(planner: Planner) -> None:
     async def plan(**data: str) -> Done:
         edits = {"apps/web.yaml": config_map("a", host="web.${A}", **data)}
         context = planner.make_context(SOPS, edits, path="cluster")

@@ -1,4 +1,4 @@
-"""The private API server judges changes. All tests share one server."""
+"""The private API server validates changes. All tests share one server."""
 
 import asyncio
 import base64
@@ -104,7 +104,7 @@ def policy(resource: str, **validation: str) -> list[Object]:
 
 
 @dataclass(frozen=True)
-class Judge:
+class Validate:
     runner: asyncio.Runner
     servers: ApiServers
 
@@ -137,12 +137,12 @@ class Judge:
 
 
 @pytest.fixture(scope="module")
-def judge(api_server_programs: Path) -> Iterator[Judge]:
+def validate(api_server_programs: Path) -> Iterator[Validate]:
     with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
         patch.setenv("KUBEBUILDER_ASSETS", str(api_server_programs))
         patch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
         servers = ApiServers(Programs(Settings(download_programs=False)))
-        yield Judge(runner, servers)
+        yield Validate(runner, servers)
         runner.run(servers.aclose())
 
 
@@ -290,8 +290,8 @@ CASES: dict[str, tuple[list[Object], list[Object], list[str]]] = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_verdict(judge: Judge, name: str) -> None:
-    judge.expect(*CASES[name])
+def test_verdict(validate: Validate, name: str) -> None:
+    validate.expect(*CASES[name])
 
 
 @pytest.mark.parametrize(
@@ -305,35 +305,35 @@ def test_verdict(judge: Judge, name: str) -> None:
     ],
 )
 def test_deployer_decides_about_an_unknown_field(
-    judge: Judge, deployer_rules: DeployerRules, severity: str
+    validate: Validate, deployer_rules: DeployerRules, severity: str
 ) -> None:
-    judge.expect(
+    validate.expect(
         [web()], [web(prots=[1])], [f"{severity} unknown field"], deployer_rules=deployer_rules
     )
 
 
-def test_a_newer_cluster_may_know_the_field(judge: Judge) -> None:
-    expected = ["note Your cluster is newer", "note because kube-apiserver 1.34.3 judged"]
-    judge.expect([web()], [web(prots=[1])], expected, kube_version="1.99.0")
+def test_a_newer_cluster_may_know_the_field(validate: Validate) -> None:
+    expected = ["note Your cluster is newer", "note because kube-apiserver 1.34.3 evaluated"]
+    validate.expect([web()], [web(prots=[1])], expected, kube_version="1.99.0")
 
 
-def test_a_refused_name_is_explained_without_a_regular_expression(judge: Judge) -> None:
-    (finding,) = judge.find([], [make("v1", "ConfigMap", "My_Settings")])
+def test_a_refused_name_is_explained_without_a_regular_expression(validate: Validate) -> None:
+    (finding,) = validate.find([], [make("v1", "ConfigMap", "My_Settings")])
     assert "must start and end with an alphanumeric character (kube-apiserver" in finding.message
 
 
-def test_a_placeholder_is_not_judged(judge: Judge) -> None:
+def test_a_placeholder_is_not_evaluated(validate: Validate) -> None:
     after, placeholders = [web(imagePullPolicy="c3RhbmQ=")], frozenset({"c3RhbmQ="})
-    judge.expect([web()], after, ["note unresolved"], placeholders=placeholders)
+    validate.expect([web()], after, ["note unresolved"], placeholders=placeholders)
 
 
-def test_policy_denies_and_is_gone_afterwards(judge: Judge) -> None:
+def test_policy_denies_and_is_gone_afterwards(validate: Validate) -> None:
     rules = policy("deployments", expression="object.spec.replicas < 3", message="too many")
-    judge.expect([*rules, web()], [*rules, web(replicas=3)], ["fails denied request: too many"])
-    judge.expect([web()], [web(replicas=4)], [])
+    validate.expect([*rules, web()], [*rules, web(replicas=3)], ["fails denied request: too many"])
+    validate.expect([web()], [web(replicas=4)], [])
 
 
-def test_messages_have_no_secrets(judge: Judge) -> None:
+def test_messages_have_no_secrets(validate: Validate) -> None:
     password = f'{CANARY}"\n<'
     env = [{"name": "DB_PASSWORD", "value": password}]
     secret = make("v1", "Secret", "key", stringData={"a": password})
@@ -349,13 +349,13 @@ def test_messages_have_no_secrets(judge: Judge) -> None:
         web("whole", env=env, ports="many", workingDir=1),
         web("copy", imagePullPolicy=password),
     ]
-    findings = judge.find(before, after)
+    findings = validate.find(before, after)
     assert len({item.object for item in findings if item.severity == "fails"}) == 6
     for text in (CANARY, base64.b64encode(CANARY.encode()).decode()[:16], "918273645546", "xq7"):
         assert text not in repr(findings)
 
 
-def test_manifests_open_no_connection(judge: Judge) -> None:
+def test_manifests_open_no_connection(validate: Validate) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
         client = {"url": f"https://127.0.0.1:{port}"}
@@ -380,35 +380,35 @@ def test_manifests_open_no_connection(judge: Judge) -> None:
             cage("v2", size=1),
             service("out/proxy"),
         ]
-        judge.expect([], after, ["fails Service/out/proxy: `metadata.name`"])
+        validate.expect([], after, ["fails Service/out/proxy: `metadata.name`"])
         listener.setblocking(False)
         with pytest.raises(BlockingIOError):
             listener.accept()
 
 
-def test_equal_edits_in_other_namespaces_need_no_server(judge: Judge) -> None:
+def test_equal_edits_in_other_namespaces_need_no_server(validate: Validate) -> None:
     def move(item: Object) -> Object:
         return item | {"metadata": item["metadata"] | {"namespace": "farm"}}
 
     before, after = web(), web(resources=memory("5Gi"))
-    judge.find([before], [after])
+    validate.find([before], [after])
     offline = ApiServers(Programs(Settings(download_programs=False)))
-    offline.results = judge.servers.results
+    offline.results = validate.servers.results
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("KUBEBUILDER_ASSETS")
-        (finding,) = Judge(judge.runner, offline).find([move(before)], [move(after)])
+        (finding,) = Validate(validate.runner, offline).find([move(before)], [move(after)])
     assert (finding.severity, finding.object) == ("fails", "Deployment/farm/web")
 
 
-def test_it_works_with_the_sandbox_of_a_server(judge: Judge) -> None:
+def test_it_works_with_the_sandbox_of_a_server(validate: Validate) -> None:
     sandbox = FunctionSandbox()
     try:
-        judge.expect(*CASES["invalid"], isolation=sandbox)
+        validate.expect(*CASES["invalid"], isolation=sandbox)
     finally:
-        judge.runner.run(sandbox.aclose())
+        validate.runner.run(sandbox.aclose())
 
 
-def test_an_unaffected_application_provides_the_crd(judge: Judge, tmp_path: Path) -> None:
+def test_an_unaffected_application_provides_the_crd(validate: Validate, tmp_path: Path) -> None:
     applications = (
         manifest(
             "Application",
@@ -426,15 +426,15 @@ def test_an_unaffected_application_provides_the_crd(judge: Judge, tmp_path: Path
 
     async def plan() -> Done:
         async with agent_tools(Settings(cache_dir=tmp_path / "cache")) as tools:
-            planner = Planner(replace(tools, api_servers=judge.servers), tmp_path)
+            planner = Planner(replace(tools, api_servers=validate.servers), tmp_path)
             edits = {"cages/lions.yaml": json.dumps(cage(size=9))}
             return await planner.manifests(files, edits)
 
-    findings = judge.runner.run(plan()).results[0].findings
+    findings = validate.runner.run(plan()).results[0].findings
     assert [item.field for item in findings if item.severity == "fails"] == ["spec.size"]
 
 
-def test_objects_do_not_get_in_the_way_of_the_markers(judge: Judge) -> None:
+def test_objects_do_not_get_in_the_way_of_the_markers(validate: Validate) -> None:
     limits = [{"type": "PersistentVolumeClaim", "max": {"storage": "1"}}]
     default = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     objects = [
@@ -448,10 +448,10 @@ def test_objects_do_not_get_in_the_way_of_the_markers(judge: Judge) -> None:
         ),
         quota(pods="0") | {"metadata": {"name": "a", "namespace": "foretell-marker-namespace"}},
     ]
-    judge.expect([], objects, [])
+    validate.expect([], objects, [])
 
 
-def test_parameters_of_a_policy_count_and_cost_the_server(judge: Judge) -> None:
+def test_parameters_of_a_policy_count_and_cost_the_server(validate: Validate) -> None:
     """This is the last test, because it stops the server."""
     rule, binding = policy("deployments", expression="params.data.mode == 'open'")
     rule["spec"]["paramKind"] = {"apiVersion": "v1", "kind": "ConfigMap"}
@@ -461,15 +461,15 @@ def test_parameters_of_a_policy_count_and_cost_the_server(judge: Judge) -> None:
     )
 
     async def borrow() -> ApiServer:
-        async with judge.servers.borrow("") as server:
+        async with validate.servers.borrow("") as server:
             return server
 
-    server = judge.runner.run(borrow())
-    judge.expect([rule, binding, closed], [rule, binding, web(), opened], [])
+    server = validate.runner.run(borrow())
+    validate.expect([rule, binding, closed], [rule, binding, web(), opened], [])
     assert not server.is_reusable
 
 
-def test_the_server_overrules_the_table_of_immutable_fields(judge: Judge) -> None:
+def test_the_server_overrules_the_table_of_immutable_fields(validate: Validate) -> None:
     def reader(**field_ref: str) -> Object:
         field_ref["fieldPath"] = "metadata.name"
         variable = {"name": "POD", "valueFrom": {"fieldRef": field_ref}}
@@ -483,19 +483,19 @@ def test_the_server_overrules_the_table_of_immutable_fields(judge: Judge) -> Non
     assert comparison.unmasked
     assert comparison.changes[0].is_refused
     cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)])
-    review = judge.runner.run(collect_findings(cluster, ThreadIsolation(), judge.servers))
+    review = validate.runner.run(collect_findings(cluster, ThreadIsolation(), validate.servers))
     assert not review.findings
     assert not review.correct(comparison.changes)[0].is_refused
 
 
-def test_the_kinds_of_deployers_need_no_crd(judge: Judge) -> None:
+def test_the_kinds_of_deployers_need_no_crd(validate: Validate) -> None:
     release = make("helm.toolkit.fluxcd.io/v2", "HelmRelease", "web")
-    judge.expect([], [release, make("argoproj.io/v1alpha1", "AppProject", "zoo")], [])
+    validate.expect([], [release, make("argoproj.io/v1alpha1", "AppProject", "zoo")], [])
 
 
 @pytest.mark.parametrize(("spec", "pulls"), [({"size": 9}, ["zoo-keeper"]), ({"image": "b"}, [])])
 def test_a_remote_chart_provides_the_crd(
-    judge: Judge,
+    validate: Validate,
     real_program: Callable[[str], Path],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -529,25 +529,25 @@ def test_a_remote_chart_provides_the_crd(
     async def plan() -> Done:
         settings = Settings(cache_dir=tmp_path / "cache", helm=real_program("helm4"))
         async with agent_tools(settings) as tools:
-            planner = Planner(replace(tools, api_servers=judge.servers), tmp_path)
+            planner = Planner(replace(tools, api_servers=validate.servers), tmp_path)
             return await planner.commit(before | {"cluster/a.yaml": "".join(applications)}, after)
 
-    findings = judge.runner.run(plan()).results[0].findings
+    findings = validate.runner.run(plan()).results[0].findings
     assert sorted(set(pulled)) == pulls
     assert any(item.severity == "fails" for item in findings) == bool(pulls)
 
 
 def test_a_catalog_stands_in_for_a_crd(
-    judge: Judge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    validate: Validate, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port = {"oneOf": [{"type": "string"}, {"type": "integer"}]}
     properties = SIZE | {"port": port, "extra": {"type": "object"}}
     spec = {"type": "object", "properties": properties, "additionalProperties": False}
     write_files(tmp_path, {"zoo.test/cage_v1.json": json.dumps({"properties": {"spec": spec}})})
-    monkeypatch.setattr(judge.servers, "catalog", SchemaCatalog(str(tmp_path)))
-    judge.expect([], [cage(size=1, port="web", extra={"a": 1})], [])
-    judge.expect([], [cage(size=9)], ["note may describe another version"])
-    judge.expect([], [cage(sise=1)], ["note `spec.sise`: unknown field"])
-    judge.expect([], [cage("v2")], ["note no CRD"])
-    monkeypatch.setattr(judge.servers, "catalog", SchemaCatalog(str(tmp_path / "missing")))
-    judge.expect([], [cage()], ["note no CRD", "note FORETELL_CRD_SCHEMAS can't be read"])
+    monkeypatch.setattr(validate.servers, "catalog", SchemaCatalog(str(tmp_path)))
+    validate.expect([], [cage(size=1, port="web", extra={"a": 1})], [])
+    validate.expect([], [cage(size=9)], ["note may describe another version"])
+    validate.expect([], [cage(sise=1)], ["note `spec.sise`: unknown field"])
+    validate.expect([], [cage("v2")], ["note no CRD"])
+    monkeypatch.setattr(validate.servers, "catalog", SchemaCatalog(str(tmp_path / "missing")))
+    validate.expect([], [cage()], ["note no CRD", "note FORETELL_CRD_SCHEMAS can't be read"])

@@ -216,7 +216,7 @@ async def test_a_team_without_a_key_learns_how_to_get_one(review: Review, monkey
     assert "openssl rand -hex 32" in review.report
 
 
-async def test_an_earlier_target_branch_does_not_judge_the_change(review: Review) -> None:
+async def test_an_earlier_target_branch_does_not_evaluate_the_change(review: Review) -> None:
     branches, path = review.branches, review.shop.folder / "event.json"
     branches.git("switch", "-c", "lenient", "main")
     branches.commit({"inventory.yaml": "checks: {immutable-field: note}"})

@@ -17,7 +17,7 @@ from foretell.model.plan import TargetId
 from foretell.model.result import Action, Evidence, ResourceChange, Status
 from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.summary import PlanReport
-from foretell.model.verdict import Denial, Verdict, VerdictStatus, judge_findings
+from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings
 from foretell.reasons import Reason
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
@@ -50,7 +50,7 @@ def deploy(
     result = make_result("manifest", *map(assess_change, changes))
     result = replace(result, findings=tuple(findings))
     environment, _, cluster = name.partition("/")
-    invocation = make_invocation(result, verdicts=(*judge_findings([result]), *verdicts))
+    invocation = make_invocation(result, verdicts=(*evaluate_findings([result]), *verdicts))
     return make_target(environment, cluster or environment, invocation)
 
 

@@ -16,7 +16,7 @@ from foretell.model.plan import ResultId
 from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
-from foretell.model.verdict import judge_findings
+from foretell.model.verdict import evaluate_findings
 from foretell.report.alerts import list_preexisting_facts
 from foretell.report.destinations import Destinations
 from foretell.report.document import encode_report, read_report
@@ -55,7 +55,7 @@ def target_with(name: str, *findings: Finding, fields: tuple[FieldChange, ...] =
         resources=(change,),
         findings=findings,
     )
-    return make_target("prod", name, make_invocation(result, verdicts=judge_findings([result])))
+    return make_target("prod", name, make_invocation(result, verdicts=evaluate_findings([result])))
 
 
 def make_plan() -> PlanReport:
@@ -86,8 +86,10 @@ def test_lines_are_grouped_and_the_worst_come_first() -> None:
 
 
 def test_line_has_the_check_and_the_server_in_one_pair_of_brackets() -> None:
-    judge = "kube-apiserver 1.34.3"
-    finding = replace(FAILS, check="refused", message=f"Job/seed: too long ({judge})", judge=judge)
+    validator = "kube-apiserver 1.34.3"
+    finding = replace(
+        FAILS, check="refused", message=f"Job/seed: too long ({validator})", validator=validator
+    )
     (line,) = list_lines(Scenario([target_with("eu", finding)]).report())
     assert str(line).endswith(": Job `seed`: too long (refused, kube-apiserver 1.34.3)")
 
@@ -167,7 +169,7 @@ def test_json_has_the_findings_of_each_target() -> None:
         "field",
         "message",
         "reason",
-        "judge",
+        "validator",
         "snippet",
     ]
     assert list_lines(read_report(document)) == list_lines(plan)

@@ -57,7 +57,9 @@ def _describe_kinds(report: CommitReport) -> str:
     """Show that the result of a target consists of several diffs."""
     rollup = max(report.targets, key=lambda rollup: len(rollup.resources))
     name = rollup.target.resource_name
-    lines = [f"\nEach target has several kinds of diffs, which rules judge together. {name} has:"]
+    lines = [
+        f"\nEach target has several kinds of diffs, which rules evaluate together. {name} has:"
+    ]
     for result in rollup.results:
         lines.append(f"  {result.kind:<9} +{result.additions} -{result.deletions}")
     return "\n".join(lines)

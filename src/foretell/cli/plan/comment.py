@@ -130,7 +130,7 @@ async def plan_job(
     if not any(os.path.exists(folder / path) for folder in (changes.base, changes.head)):
         if find_inventory(root, path):
             raise InvalidRequest(
-                f"{path} isn't committed, but a pull request is judged by the inventory of its "
+                f"{path} isn't committed, but a pull request is planned with the inventory of its "
                 "target branch: commit it"
             )
         if options.inventory:
@@ -177,7 +177,7 @@ async def _find_revisions(
     sha = await checkouts.resolve(root, "HEAD" if options.head == WORKTREE else options.head)
     parents = await read_parents(root, sha)
     is_merge = parents[1:] == [job.ref.sha]
-    if is_merge and job.may_have_old_merge:  # the other branch's rules must not judge the change
+    if is_merge and job.may_have_old_merge:  # the other branch's rules must not evaluate the change
         sha, is_merge = job.ref.sha, False
     if not is_merge and sha not in (job.ref.sha, job.pipeline_sha):
         raise InvalidRequest(

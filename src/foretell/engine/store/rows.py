@@ -182,7 +182,7 @@ class PlannedInvocation:
     """An invocation to save. Without a `context`, it's settled and `status` is final.
 
     If it's skipped although its target may change, `skipped_as` has the target's identities, and
-    `verdicts` are those of the rules that therefore can't judge it.
+    `verdicts` are those of the rules that therefore can't evaluate it.
     """
 
     id: InvocationId

@@ -282,7 +282,7 @@ class PolicyModel(StrictModel):
     undeployed_paths: list[PathPattern] = []
     """Globs for files that no plan has to cover."""
     rules: list[PolicyRuleModel] = []
-    """The rules that judge each change."""
+    """The rules that evaluate each change."""
 
     @field_validator("name")
     @classmethod

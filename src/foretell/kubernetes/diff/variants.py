@@ -1,6 +1,6 @@
 """Find the objects that a change can deploy, although its diff doesn't show them as they are.
 
-Rules judge these *variants* too. See docs/adr/0030-the-target-branch-judges-a-pull-request.md.
+Rules evaluate these *variants* too. See docs/adr/0030-the-target-branch-sets-the-rules.md.
 """
 
 from collections import defaultdict

@@ -334,7 +334,7 @@ class RawFinding:
     """A finding that isn't masked yet. `subject` is None if it's about no single object.
 
     It's reported for the row of `cause`, the changed object that leads to it, or else of `subject`.
-    A finding about no object can name its `row`. The `judge` isn't in the message yet.
+    A finding about no object can name its `row`. The `validator` isn't in the message yet.
     """
 
     severity: Severity
@@ -345,7 +345,7 @@ class RawFinding:
     cause: Identity | None = None
     row: str | None = None
     reason: str = ""
-    judge: str = ""
+    validator: str = ""
 
 
 def report_unchecked(reason: str, objects: Sequence[ClusterObject] = ()) -> RawFinding:

@@ -295,4 +295,4 @@ ADMISSION = (
     _look_up_pod_counters,
     on_update_of(NAMESPACE, SERVICE, CLAIM, *POD_GUARDS),
 )
-"""For the API server, which also judges the unchanged objects that a changed rule may refuse."""
+"""For the API server, which also validates the unchanged objects that a changed rule may refuse."""

@@ -136,7 +136,7 @@ def _name_middlewares(state: ClusterState) -> dict[str, ClusterObject]:
 
 
 def _list_missing_targets(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
-    """Yield the links to unknown objects, except those that `check_changed_references` judges."""
+    """Yield the links to unknown objects, except those that `check_changed_references` checks."""
     previous = {new: old for old, new in cluster.successors}
     for _, item in cluster.list_written():
         old_links = list_links(previous[item]) if item in previous else ()

@@ -157,7 +157,7 @@ def _find_refusal(
         is_allowed = not allowed or _lists_kind(allowed, item)  # an empty list allows all kinds
     if not is_allowed or _lists_kind(denied, item):
         return f"the kind `{item.identity.kind}`"
-    # `find_unpermitted_applications` judges the Application's own namespace.
+    # `find_unpermitted_applications` evaluates the Application's own namespace.
     own = get_field(application.value, "spec", "destination", "namespace")
     namespace = "" if is_global or item.identity.namespace == own else item.identity.namespace
     is_permitted = not namespace or _permits_namespace(project, application, namespace)

@@ -172,8 +172,14 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
     for raw in {(item.subject, item.message): item for item in findings}.values():
         if (severity := severities.get(raw.check, raw.severity)) is None:
             continue
-        message = raw.message + format_message_ending(judge=raw.judge)
-        parts = raw.subject.title if raw.subject else "", raw.field, message, raw.reason, raw.judge
+        message = raw.message + format_message_ending(validator=raw.validator)
+        parts = (
+            raw.subject.title if raw.subject else "",
+            raw.field,
+            message,
+            raw.reason,
+            raw.validator,
+        )
         by_row[_choose_row(raw, cluster)].append(
             Finding(severity, raw.check.value, *map(mask, parts))
         )

@@ -692,7 +692,7 @@ class _Walk:
         """Add a problem for each new or edited file that only a deployer's old spec would read.
 
         The cluster may keep that spec, for a while or for good, and then deploys the file. That
-        matters if a mandatory rule has to judge the file.
+        matters if a mandatory rule has to evaluate the file.
         """
         if not (self._context.has_mandatory_rules and self._proposed):
             return

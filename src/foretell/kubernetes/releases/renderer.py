@@ -160,7 +160,7 @@ async def _render_variants(
 ) -> tuple[YamlDocument, ...]:
     """Return what an upgrade of a new release deploys, or an install of an existing one.
 
-    Later plans have these objects on both sides, so rules can judge them only now.
+    Later plans have these objects on both sides, so rules can evaluate them only now.
     """
     try:
         other = await context.run_helm(replace(inputs, is_upgrade=not inputs.is_upgrade))

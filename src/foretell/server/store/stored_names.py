@@ -16,6 +16,7 @@ from msgspec import inspect
 
 from foretell.engine.store.rows import RepositoryRecord
 from foretell.model.diagnostic import Assumption, Diagnostic
+from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
 from foretell.model.result import Evidence, ResourceChange, SourceUse
 from foretell.reasons import Reason
@@ -28,6 +29,7 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     TargetNames: {"destination": "place"},
     Assumption: {"suggestion": "answer"},
     RepositoryRecord: {"suggestions": "answers"},
+    Finding: {"validator": "judge"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

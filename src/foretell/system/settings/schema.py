@@ -231,7 +231,7 @@ class ProgramSettings(_SettingsGroup):
     program_channel: NonEmptyStr = "conda-forge"
     """The channel to download from, or the URL of a mirror."""
     validate_objects: bool = True
-    """Whether a private kube-apiserver judges changed objects."""
+    """Whether a private kube-apiserver validates changed objects."""
     crd_schemas: NonEmptyStr | None = None
     """A folder or URL with JSON schemas for the custom resources whose CRD is unknown, as
     `GROUP/KIND_VERSION.json`."""

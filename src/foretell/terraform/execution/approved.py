@@ -75,7 +75,7 @@ from foretell.terraform.plan.stack_result import add_encryption_change
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitPrograms, prepare_unit
 
-Judge = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
+RuleEvaluator = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
 NO_STATE: Final = "no state"
 """The step of the error for a guessed stack that has no state."""
@@ -152,7 +152,7 @@ class ApprovedApply:
     stack: Stack | None
     environment: Mapping[str, str]
     request: RunRequest
-    judge: Judge
+    evaluate_rules: RuleEvaluator
     private_files: tuple[Path, ...] = ()
     allows_provisioners: bool = False
     merged: MergedStack | None = None
@@ -495,7 +495,7 @@ class _ApprovalReviewer:
         # Don't let the job's many variables mask values: rules would no longer see those.
         rules = replace(self.masker.rules, secrets=frozenset())
         result = make_plan_result(plan, rules=rules).result
-        verdicts = await self.apply.judge(result, self.installation.backend)
+        verdicts = await self.apply.evaluate_rules(result, self.installation.backend)
         verdicts = [x for x in verdicts if not x.list_digests().issubset(overridden)]
         if lines := [line for verdict in verdicts for line in _describe_blocking(verdict)]:
             listing = (f"  {self.masker.mask_address(line)}" for line in dict.fromkeys(lines))

@@ -201,7 +201,7 @@ class TerraformAgent(Agent):
         return await asyncio.shield(task)
 
     async def _plans_all(self, context: DispatchContext) -> bool:
-        """Without a change to judge, a plan compares all stacks with their states."""
+        """Without a change to review, a plan compares all stacks with their states."""
         if context.plans_all or context.revisions is None:
             return True
         base, head = context.revisions

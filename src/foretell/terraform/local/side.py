@@ -65,7 +65,7 @@ def select_env_variables(
 
 
 def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
-    """Return whether an environment variable may hold a secret, judging by its name and value."""
+    """Return whether an environment variable may hold a secret, based on its name and value."""
     return secret_names.is_secret(name, is_variable=True) or not looks_non_secret(value)
 
 

@@ -135,7 +135,7 @@ def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
     """Return the plan with a change that stands for new settings of the state's encryption.
 
     OpenTofu plans nothing for those, although its apply rewrites the state. As a change like any
-    other, that is shown, judged, hashed and approved.
+    other, that is shown, evaluated, hashed and approved.
     """
     change = {"actions": ["update"], "before": {"settings": "old"}, "after": {"settings": "new"}}
     entry = {"mode": "managed", "type": "terraform", "name": "encryption", "change": change}

@@ -1,4 +1,4 @@
-"""Let a real kube-apiserver judge a change. See ADR 34.
+"""Let a real kube-apiserver validate a change. See ADR 34.
 
 `selection.py` chooses the objects of a *dry run*, and `stand_ins.py` prepares them. `session.py`
 applies them, and is the only module with I/O. `errors.py` reads the server's responses, and

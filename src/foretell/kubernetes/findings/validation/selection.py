@@ -1,4 +1,4 @@
-"""Choose the objects that the API server judges, and those that it needs for that."""
+"""Choose the objects that the API server validates, and those that it needs for that."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -50,7 +50,7 @@ _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """An object to judge. `facts` is None if it doesn't change, but what admits it does."""
+    """An object to validate. `facts` is None if it doesn't change, but what admits it does."""
 
     before: ClusterObject | None
     after: ClusterObject
@@ -169,13 +169,13 @@ def _make_dry_run(
     cluster: Transition,
     state: ClusterState,
 ) -> DryRun:
-    """Return the dry run for pairs of old and new objects. `state` is the judged side."""
-    judged = [item for _, item in pairs]
-    known = set(judged)
-    context = [item for item in dict.fromkeys(_list_context(judged, state)) if item not in known]
-    context += read_related_objects(cluster.input.catalog_crds) if judged else ()
+    """Return the dry run for pairs of old and new objects. `state` is the validated side."""
+    validated = [item for _, item in pairs]
+    known = set(validated)
+    context = [item for item in dict.fromkeys(_list_context(validated, state)) if item not in known]
+    context += read_related_objects(cluster.input.catalog_crds) if validated else ()
     is_proposed_side = state is cluster.after
-    rivals = _list_rival_services(judged, cluster) if is_proposed_side else []
+    rivals = _list_rival_services(validated, cluster) if is_proposed_side else []
     # Unless a rule can read the names of namespaces, they're replaced. Targets that differ only in
     # these names then have equal dry runs, which run once.
     stand_ins = StandIns(
@@ -183,7 +183,7 @@ def _make_dry_run(
         renames_namespaces=all(
             item.identity.group_kind not in (NAMESPACE, *POLICIES)
             and NAMESPACE_NAME.fullmatch(item.identity.namespace or "default")
-            for item in (*judged, *context)
+            for item in (*validated, *context)
         ),
     )
 
@@ -202,10 +202,10 @@ def _make_dry_run(
 
 
 def _list_context(
-    judged: Sequence[ClusterObject], cluster: ClusterState
+    validated: Sequence[ClusterObject], cluster: ClusterState
 ) -> Iterator[ClusterObject]:
-    """Yield the objects that decide whether the judged ones are admitted."""
-    if not judged:
+    """Yield the objects that decide whether the validated ones are admitted."""
+    if not validated:
         return
     policies = [item for item in cluster.list_kind(*POLICIES) if not depends_on_user(item)]
     parameter_kinds = {read_parameter_kind(item.value) for item in policies}
@@ -217,8 +217,8 @@ def _list_context(
         if has_selector or item.identity.name in names
     ]
     yield from (*policies, *parameters)
-    kinds = {item.identity.group_kind for item in (*judged, *parameters)}
-    namespaces = {item.identity.namespace for item in judged}
+    kinds = {item.identity.group_kind for item in (*validated, *parameters)}
+    namespaces = {item.identity.namespace for item in validated}
     for item in cluster.list_kind(NAMESPACE, *POD_GUARDS):
         if _read_guarded_namespace(item) in namespaces:
             yield item
@@ -226,7 +226,7 @@ def _list_context(
         crd for crd in cluster.list_kind(CRD) if kinds & read_crd_scopes([crd.value]).keys()
     )
     limited = {quota.identity.namespace for quota in cluster.list_kind(QUOTA)}
-    scopes = {item.identity.scope for item in judged if item.identity.namespace in limited}
+    scopes = {item.identity.scope for item in validated if item.identity.namespace in limited}
     yield from (item for item in cluster.list_kind(*_COUNTED) if item.identity.scope in scopes)
     if CLAIM in kinds:
         yield from cluster.list_kind(STORAGE_CLASS)
@@ -241,10 +241,10 @@ def list_allocations(service: ClusterObject) -> set[str]:
 
 
 def _list_rival_services(
-    judged: Sequence[ClusterObject], cluster: Transition
+    validated: Sequence[ClusterObject], cluster: Transition
 ) -> list[ClusterObject]:
-    """Return the other Services that hold a port or an address which a judged one asks for."""
-    services = [item for item in judged if item.identity.group_kind == SERVICE]
+    """Return the other Services that hold a port or an address which a validated one asks for."""
+    services = [item for item in validated if item.identity.group_kind == SERVICE]
     rivals = []
     for other in cluster.before.list_kind(SERVICE):
         if other in services:

@@ -129,7 +129,7 @@ class _Session:
             is_due = not step.is_context and (only is None or index in only)
             if is_due and step.after and read_group_kind(step.after) in kinds:
                 self._failures.pop(index, None)
-                result = await self._prepare(step.after) or await self._judge(step.after)
+                result = await self._prepare(step.after) or await self._validate(step.after)
                 if result != StepResult():
                     self._failures[index] = result
 
@@ -151,7 +151,7 @@ class _Session:
             self._namespaces[name] = await self._client.apply(make_object("v1", "Namespace", name))
         return self._namespaces.get(name)
 
-    async def _judge(self, value: KubeObject) -> StepResult:
+    async def _validate(self, value: KubeObject) -> StepResult:
         result = StepResult()
         if not is_accepted(response := await self._client.apply(value)):
             fallback = await self._client.apply_client_side(value)

@@ -99,7 +99,7 @@ def list_verdicts(
         message = f"{NOT_VALIDATED}, because {validation.problem}"
         yield RawFinding(Severity.NOTE, Check.NOT_CHECKED, None, "", message)
     elif validation.result:
-        yield from _Judge(cluster, validation.result, validation.baseline).run(built_in)
+        yield from _ResultReader(cluster, validation.result, validation.baseline).run(built_in)
     if validation.catalog_problem:
         yield report_unchecked(f"FORETELL_CRD_SCHEMAS can't be read: {validation.catalog_problem}")
     changed = (change.after for change in cluster.changes)
@@ -122,7 +122,7 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
 
 
 @dataclass(frozen=True)
-class _Judge:
+class _ResultReader:
     cluster: Transition
     result: DryRunResult
     baseline: DryRunResult | None
@@ -130,7 +130,7 @@ class _Judge:
     def run(self, built_in: Sequence[RawFinding]) -> Iterator[RawFinding]:
         unchecked = defaultdict[tuple[str, str], list[ClusterObject]](list)
         for index, candidate in enumerate(list_candidates(self.cluster)):
-            findings, skip_reason = self._judge(index, candidate)
+            findings, skip_reason = self._read_step(index, candidate)
             known = [item for item in built_in if item.subject == candidate.after.identity]
             yield from (item for item in findings if not any(_repeats(item, k) for k in known))
             is_refused = any(
@@ -146,7 +146,7 @@ class _Judge:
         if self._version_skip_reason:
             yield report_unchecked(
                 f"what differs in Kubernetes {self.cluster.input.kube_version}, because "
-                f"kube-apiserver {self.result.version} judged the change"
+                f"kube-apiserver {self.result.version} validated the change"
             )
 
     @cached_property
@@ -167,11 +167,11 @@ class _Judge:
             for problem in list_problems(failure)
         ]
 
-    def _judge(self, index: int, candidate: Candidate) -> tuple[list[RawFinding], str]:
+    def _read_step(self, index: int, candidate: Candidate) -> tuple[list[RawFinding], str]:
         """Return the findings of an object, and what couldn't be checked."""
         item, failure = candidate.after, self.result.failures.get(index)
         if failure and failure.status is not DryRunStatus.REFUSED:
-            return self._judge_missing_api(candidate, failure.status)
+            return self._report_missing_api(candidate, failure.status)
         findings, skip_reason = [], ""
         unknown = list(find_unknown_values(item.value, self.cluster.input.placeholders))
         if any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in unknown):
@@ -192,7 +192,7 @@ class _Judge:
                 findings.append(self._report(refusal, candidate, caveat))
         return findings, skip_reason
 
-    def _judge_missing_api(
+    def _report_missing_api(
         self, candidate: Candidate, status: DryRunStatus
     ) -> tuple[list[RawFinding], str]:
         item, api_version = candidate.after, candidate.after.value["apiVersion"]
@@ -206,7 +206,7 @@ class _Judge:
             return [], f"{server} doesn't serve `{api_version}`"
         message = f"{item}: `{api_version}` has no kind `{item.identity.kind}`"
         finding = item.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)
-        return [replace(finding, judge=server)], ""
+        return [replace(finding, validator=server)], ""
 
     def _is_due_to_unknown_value(self, refusal: _Refusal, candidate: Candidate) -> bool:
         problem, placeholders = refusal.problem, self.cluster.input.placeholders
@@ -255,7 +255,7 @@ class _Judge:
         check = Check.REFUSED_PODS if problem.is_in_pod else Check.REFUSED
         severity = Severity.NOTE if caveat else Severity.FAILS
         finding = item.report(severity, check, refusal.path, message)
-        return replace(finding, judge=f"kube-apiserver {self.result.version}{method}")
+        return replace(finding, validator=f"kube-apiserver {self.result.version}{method}")
 
     def _mask(self, text: str, candidate: Candidate) -> str:
         """Mask what the diff masks, also if it's escaped or too short to be searched for."""

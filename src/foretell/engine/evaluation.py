@@ -12,11 +12,11 @@ from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
 from foretell.model.names import TargetNames
 from foretell.model.result import Done
-from foretell.model.verdict import Verdict, judge_findings
+from foretell.model.verdict import Verdict, evaluate_findings
 
 
 @dataclass(frozen=True, slots=True)
-class Judgment:
+class Evaluation:
     """A response as it's saved, its verdicts, and its parts with theirs."""
 
     response: Done | FinalStatus
@@ -24,12 +24,12 @@ class Judgment:
     parts: Sequence[PlannedPart] = ()
 
 
-async def judge_response(
+async def evaluate_response(
     gate: PolicyGate | None,
     policies: Sequence[Policy],
     context: DispatchContext,
     response: Done | FinalStatus,
-) -> Judgment:
+) -> Evaluation:
     """Return the verdicts of the findings and of the rules. Only `policies` need a `gate`."""
     response = apply_assumption(context, response)
     if isinstance(response, Done):
@@ -42,17 +42,17 @@ async def judge_response(
         assert gate is not None, "plans with policies need a rule engine"
         rule_verdicts, parts = await gate.evaluate_outcome(policies, context, response, parts)
     if isinstance(response, FinalStatus):
-        return Judgment(response, rule_verdicts)
+        return Evaluation(response, rule_verdicts)
 
     # The findings come second, so that a revert doesn't get past a rule that reads them.
-    judged_parts = []
+    evaluated_parts = []
     for part in parts:
         done = _amend_findings(part.done, part.resource.identifier, context.amendments)
-        verdicts = (*judge_findings(done.results, done.diagnostics), *part.verdicts)
-        judged_parts.append(replace(part, done=done, verdicts=verdicts))
+        verdicts = (*evaluate_findings(done.results, done.diagnostics), *part.verdicts)
+        evaluated_parts.append(replace(part, done=done, verdicts=verdicts))
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
-    verdicts = (*judge_findings(done.results, done.diagnostics), *rule_verdicts)
-    return Judgment(done, verdicts, judged_parts)
+    verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
+    return Evaluation(done, verdicts, evaluated_parts)
 
 
 def _add_names(done: Done, context: DispatchContext) -> Done:
