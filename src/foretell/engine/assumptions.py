@@ -65,7 +65,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
     if not done.is_affected:
         return done
     if done.failure:
-        done = _excuse_failure(done)
+        done = _exempt_failure(done)
         if not assumption.is_probably_undeployed:
             done = _report_certain_errors(done, context)
     if assumption.kind is AssumptionKind.THIS_REVISION:
@@ -86,7 +86,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
     return replace(done, diagnostics=(*done.diagnostics, diagnostic), is_input_complete=False)
 
 
-def _excuse_failure(done: Done) -> Done:
+def _exempt_failure(done: Done) -> Done:
     """Make an error unknown, because the source's real deployer may provide what it lacks."""
     diagnostics = done.diagnostics
     if not is_unknown(diagnostics):

@@ -93,7 +93,7 @@ def remove_unproven_targets(
 
 
 @dataclass(slots=True)
-class Assumer:
+class FallbackRenderer:
     """Adds assumed targets to the `reports` of all deployments, and updates the `files`."""
 
     change: PlannedChange
@@ -172,14 +172,14 @@ class Assumer:
     def _accept_undeployed(self, declared: Set[str]) -> None:
         """Stop warning about the unread files that the inventory has spoken for."""
 
-        def excuse(file: ChangedFile) -> ChangedFile:
+        def exempt(file: ChangedFile) -> ChangedFile:
             is_resolved = file.path in declared or matches_any(file.path, self._ignored)
             if not (file.is_unread and is_resolved) or file.blocks:
                 return file
             note = _UNDEPLOYED if file.coverage is Coverage.NOT_COVERED else ""
             return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
 
-        self.files = tuple(map(excuse, self.files))
+        self.files = tuple(map(exempt, self.files))
 
     @property
     def _ignored(self) -> list[str]:

@@ -19,7 +19,7 @@ from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
 from foretell.planning.blocking import mark_blocking_files
-from foretell.planning.other_files import excuse_other_files
+from foretell.planning.other_files import exempt_other_files
 from foretell.system.reads import Changes
 from foretell.text.nested import get_map
 
@@ -112,7 +112,7 @@ class PlannedChange:
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
         files = mark_blocking_files(files, self.policies, self.undeployed, self.changes.head)
-        return excuse_other_files(files, targets, is_discovered=self.proposals is not None)
+        return exempt_other_files(files, targets, is_discovered=self.proposals is not None)
 
 
 def _name_renderer(file_name: str) -> str:

@@ -13,10 +13,14 @@ from dataclasses import replace
 
 from foretell.model.commit import CommitReport
 from foretell.model.summary import PlanReport
-from foretell.planning.assumptions import Assumer, remove_unproven_targets, remove_unused_defaults
+from foretell.planning.assumptions import (
+    FallbackRenderer,
+    remove_unproven_targets,
+    remove_unused_defaults,
+)
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
-from foretell.planning.reverts import excuse_reverts
+from foretell.planning.reverts import exempt_reverts
 from foretell.planning.suggestions import collect_suggestions
 from foretell.report.risk import assess_risk
 
@@ -45,7 +49,7 @@ async def conclude_commit(
     Unless it `is_whole`, the first round has left out some deployments.
     """
     # 2. A change of an immutable field blocks, unless it only reverts a recent commit.
-    reports = [await excuse_reverts(change, planner, report) for report in first_round]
+    reports = [await exempt_reverts(change, planner, report) for report in first_round]
 
     # 3. Say for each changed file which targets read it, or why none does. A target that may not
     # be deployed at all can't prove that a file changes nothing.
@@ -56,9 +60,9 @@ async def conclude_commit(
 
     # 4. Render the files that are left on an assumption. Only a plan of all deployments knows
     # which those are.
-    assumer = Assumer(change, planner, reports, files)
+    fallback_renderer = FallbackRenderer(change, planner, reports, files)
     if is_whole:
-        reports, files = await assumer.render_remaining_files()
+        reports, files = await fallback_renderer.render_remaining_files()
 
     # 5. Sum it all up in one word, by which a workflow may merge the commit. A server assesses
     # the risk again whenever it reads the report, because an override can change it. Also offer
@@ -74,7 +78,7 @@ async def conclude_commit(
             id: result.approval for id, result in planner.results.items() if result.approval
         },
     )
-    suggestions = collect_suggestions(change, report.targets, assumer.suggestions)
+    suggestions = collect_suggestions(change, report.targets, fallback_renderer.suggestions)
     return replace(report, risk=assess_risk(report), suggestions=suggestions)
 
 

@@ -11,7 +11,7 @@ _WITHOUT_SIGNS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Such a file has no objects, isn't named like values, and lies with no tool's files."""
 
 
-def excuse_other_files(
+def exempt_other_files(
     files: Iterable[ChangedFile], targets: Iterable[TargetRollup], *, is_discovered: bool
 ) -> tuple[ChangedFile, ...]:
     """Count as other files those that no target reads, if there is a reason to believe that.
@@ -24,7 +24,7 @@ def excuse_other_files(
             if use.deployer or not is_discovered:
                 excluded_by |= dict.fromkeys(use.excluded_files, use.deployer or "its target")
 
-    def excuse(file: ChangedFile) -> ChangedFile:
+    def exempt(file: ChangedFile) -> ChangedFile:
         if not file.is_unread or file.blocks:
             return file
         if deployer := excluded_by.get(file.path):
@@ -35,4 +35,4 @@ def excuse_other_files(
             return replace(file, coverage=Coverage.NO_INPUT, note="")
         return file
 
-    return tuple(map(excuse, files))
+    return tuple(map(exempt, files))

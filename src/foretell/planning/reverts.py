@@ -40,7 +40,7 @@ _Key = tuple[str, Finding]
 """A target's `ref`, and one of its findings."""
 
 
-async def excuse_reverts(change: PlannedChange, planner: Planner, report: PlanReport) -> PlanReport:
+async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanReport) -> PlanReport:
     """Return a deployment's report, with a note for each immutable field that gets a value back.
 
     If there is one, the deployment is planned again with that knowledge.

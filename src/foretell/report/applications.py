@@ -28,20 +28,21 @@ _STANDS_FOR_APPLICATION = frozenset(
 class ApplicationChange:
     """What changes in one application, in all destinations.
 
-    `changes` has each distinct change once. `telling_changes` lacks those that only cause others.
+    `changes` has each distinct change once. `significant_changes` lacks those that only cause
+    others.
     """
 
     name: str
     targets: list[TargetRollup] = field(default_factory=list)
     changes: list[ResourceChange] = field(default_factory=list)
-    telling_changes: list[ResourceChange] = field(default_factory=list)
+    significant_changes: list[ResourceChange] = field(default_factory=list)
     dependencies: list[Update] = field(default_factory=list)
 
     @cached_property
     def charts(self) -> list[Update]:
         """Its charts that get another version. Prefer the name in a label to that in a deployer."""
-        telling = set(map(id, self.telling_changes))
-        changes = sorted(self.changes, key=lambda change: id(change) not in telling)
+        significant = set(map(id, self.significant_changes))
+        changes = sorted(self.changes, key=lambda change: id(change) not in significant)
         labeled = (update for change in changes for update in list_chart_updates(change))
         by_version: dict[tuple[str, str], Update] = {}
         for update in (*self.dependencies, *labeled):
@@ -100,9 +101,9 @@ def list_applications(
     seen = set[tuple[str, int]]()
     files = [file for file in files if file.charts]
     for edit in (edit for edit in edits if edit.category is TargetCategory.CHANGED):
-        telling = set(map(id, edit.telling_changes))
+        significant = set(map(id, edit.significant_changes))
         objects = [entry.change for entry in edit.changes if entry.change.is_object]
-        changes: Sequence[ResourceChange | None] = objects or edit.telling_changes or [None]
+        changes: Sequence[ResourceChange | None] = objects or edit.significant_changes or [None]
         for rollup in edit.targets:
             for change in changes:
                 name = destinations.name_application(rollup, change)
@@ -113,5 +114,5 @@ def list_applications(
                 if change and (name, id(change)) not in seen:
                     seen.add((name, id(change)))
                     application.changes.append(change)
-                    application.telling_changes += [change] if id(change) in telling else []
+                    application.significant_changes += [change] if id(change) in significant else []
     return list(applications.values())

@@ -277,7 +277,7 @@ class Destinations:
         name = self._name_target(rollup)
         if not is_collection(name):
             return [name]
-        folders = (self._list_telling_folders(x) for x in _list_changed_folders(rollup))
+        folders = (self._list_significant_folders(x) for x in _list_changed_folders(rollup))
         return [names[0] for names in folders if names] or [name]
 
     def _find_own_folder(self, rollup: TargetRollup, change: ResourceChange) -> str:
@@ -286,7 +286,7 @@ class Destinations:
         A deleted object has no file, so it may be named after the folder of any changed one.
         """
         paths = [posixpath.dirname(change.file)] if change.file else _list_changed_folders(rollup)
-        names = [name for path in paths for name in self._list_telling_folders(path)]
+        names = [name for path in paths for name in self._list_significant_folders(path)]
         innermost = names[0] if names and change.file else ""
         return next((name for name in names if change.name.startswith(name)), innermost)
 
@@ -296,7 +296,7 @@ class Destinations:
             return resource.rpartition("/")[2]
         return rollup.names.application if rollup.names else deployment or resource
 
-    def _list_telling_folders(self, path: str) -> list[str]:
+    def _list_significant_folders(self, path: str) -> list[str]:
         """Return the folders that are neither a destination nor a common word, innermost first."""
         names = []
         for name in reversed(path.split("/")):

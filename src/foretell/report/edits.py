@@ -137,7 +137,7 @@ class Edit:
         return min(rank, DENIAL_RANK) if has_failed else rank
 
     @cached_property
-    def telling_changes(self) -> list[ResourceChange]:
+    def significant_changes(self) -> list[ResourceChange]:
         """The changes without those that only cause the others, such as that of a HelmRelease."""
         changes = [entry.change for entry in self.changes if entry.change.impact is not Impact.NONE]
         deployers = {change.deployer for change in changes}
@@ -151,7 +151,7 @@ class Edit:
     @cached_property
     def facts(self) -> list[tuple[ResourceChange, Fact]]:
         """What happens to each object, the most dangerous first."""
-        changes = self.telling_changes
+        changes = self.significant_changes
         versions = find_new_versions(entry.change for entry in self.changes)
         restarting = _list_restarting(self.targets[0])
         facts = []

@@ -460,7 +460,7 @@ class _Writer:
     def _describe_one_field(self) -> Headline | None:
         """Return "orders: replicas 2 → 3 on prod" if that is all, or None."""
         edits = set()
-        for change in (x for item in self._applications for x in item.telling_changes):
+        for change in (x for item in self._applications for x in item.significant_changes):
             if change.effect is not Effect.UPDATED or not change.fields:
                 return None
             for field in (field for field in change.fields if not is_checksum(field)):

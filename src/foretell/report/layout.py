@@ -325,7 +325,7 @@ class ReportLayout:
     @property
     def diffs_show_all_values(self) -> bool:
         """False if a change has no diff."""
-        changes = (change for edit in self.edits for change in edit.telling_changes)
+        changes = (change for edit in self.edits for change in edit.significant_changes)
         return all(change.diff for change in changes)
 
     def _name_diff(self, group: DiffGroup) -> str:

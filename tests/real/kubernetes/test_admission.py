@@ -121,7 +121,7 @@ async def test_a_mutating_policy_may_repair_a_new_workload(
     assert result.code == (3 if severity == "fails" else 0)
 
 
-async def test_a_mutating_policy_does_not_excuse_access_to_the_host(shop: Shop) -> None:
+async def test_a_mutating_policy_does_not_exempt_access_to_the_host(shop: Shop) -> None:
     files = make_namespace("baseline") | make_mutation("securityContext") | {WEB_FILE: WEB}
 
     result = await plan(shop, files, {WEB_FILE: WEB.replace("{cont", "{hostNetwork: true, cont")})

@@ -181,7 +181,7 @@ async def test_an_assumed_target_replaces_no_blocked_namesake(shop: Shop, databa
     assert run.risk == "blocked"
 
 
-async def test_a_revert_under_the_heads_config_excuses_no_other(shop: Shop, database: str) -> None:
+async def test_a_revert_under_the_heads_config_exempts_no_other(shop: Shop, database: str) -> None:
     root, old = "k8s/kustomization.yaml", "k8s/old/claim.yaml"
     files = list_folder("k8s") | claim_at(old, "a") | {root: "resources: [old/claim.yaml]"}
     edits = list_folder("k8s/old") | claim_at(old, "a") | claim("c")

@@ -105,7 +105,7 @@ def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]
 
 
 def _list_render_errors(report: CommitReport) -> list[str]:
-    """Return the errors that a plan excuses, because both of its sides have them."""
+    """Return the errors that a plan exempts, because both of its sides have them."""
     errors = []
     for rollup in report.targets:
         for diagnostic in rollup.diagnostics:

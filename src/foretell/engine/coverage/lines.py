@@ -20,7 +20,7 @@ _MAX_FILE_BYTES = 1024 * 1024
 _MAX_SEARCHES = 2000
 """How many findings get a cause. Each target of a finding counts."""
 _MAX_FIELDS = 20
-_MIN_TELLING_LENGTH = 3
+_MIN_SIGNIFICANT_LENGTH = 3
 """A shorter value, such as `1`, points to a line only together with its key."""
 _WORD = re.compile(r"[\w.-]+")
 
@@ -118,10 +118,10 @@ def _find_cause(
     for field in list(_list_related_fields(finding, rollup))[:_MAX_FIELDS]:
         value = str(field.new).lower() if isinstance(field.new, bool) else str(field.new)
         words, key = _WORD.findall(value), _WORD.findall(" ".join(_list_steps(field.path)[-1:]))
-        is_telling = isinstance(field.new, str | int) and not isinstance(field.new, bool)
+        is_significant = isinstance(field.new, str | int) and not isinstance(field.new, bool)
         for edit in edits if words and field.new is not None else ():
             with_key |= {(edit.path, line) for line in edit.find_words(words + key)}
-            if is_telling and len(value) >= _MIN_TELLING_LENGTH:
+            if is_significant and len(value) >= _MIN_SIGNIFICANT_LENGTH:
                 without_key |= {(edit.path, line) for line in edit.find_words(words)}
     lines = with_key or without_key or set(_find_new_field(finding, rollup, edits))
     return lines.pop() if len(lines) == 1 else None
