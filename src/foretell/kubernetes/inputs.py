@@ -115,7 +115,7 @@ def _select_by_name(paths: frozenset[str], endings: tuple[str, ...]) -> frozense
     return frozenset(path for path in paths if path.endswith(endings))
 
 
-class Vocabulary:
+class TokenIndex:
     """The words in the `inputs` of a source. Its objects are made of them."""
 
     def __init__(self, inputs: Inputs, checkout: _Checkout) -> None:
@@ -186,7 +186,7 @@ class InputFinder:
         return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
 
     async def select(
-        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[Vocabulary], bool]
+        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
     ) -> list[str]:
         """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
         if not sources:
@@ -248,10 +248,10 @@ def _record_inputs(
 
 
 def _select_sources(
-    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[Vocabulary], bool]
+    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
 ) -> list[str]:
     checkout = _open_checkout(root, finder_id)
-    return [key for key, inputs in sources.items() if matches(Vocabulary(inputs, checkout))]
+    return [key for key, inputs in sources.items() if matches(TokenIndex(inputs, checkout))]
 
 
 def read_input(root: Path, path: str) -> bytes:

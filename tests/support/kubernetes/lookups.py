@@ -14,7 +14,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Trans
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.gitops.skipped import has_any_lookup_key
-from foretell.kubernetes.inputs import Inputs, Vocabulary, _Checkout
+from foretell.kubernetes.inputs import Inputs, TokenIndex, _Checkout
 
 _NO_FILES = _Checkout(Path("/nonexistent"))
 
@@ -62,7 +62,7 @@ def _look_up(
         )
         more = []
         for item in unchanged:
-            words = Vocabulary(Inputs(settings=json.dumps(item)), _NO_FILES)
+            words = TokenIndex(Inputs(settings=json.dumps(item)), _NO_FILES)
             if item not in found and has_any_lookup_key(lookup_keys, words):
                 more.append(item)
         if not more:

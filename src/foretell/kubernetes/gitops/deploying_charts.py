@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import ForetellError
-from foretell.kubernetes.inputs import Vocabulary, read_input
+from foretell.kubernetes.inputs import TokenIndex, read_input
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.system.tree import join_without_links
 from foretell.text.yaml import load_documents
@@ -74,7 +74,7 @@ class RepositoryNames:
         return any(name.lower() in text for name in names)
 
 
-def may_have_deploying_chart(repository: RepositoryNames, source: Vocabulary) -> bool:
+def may_have_deploying_chart(repository: RepositoryNames, source: TokenIndex) -> bool:
     """Return whether a source may have a HelmRelease whose values name the repository."""
     if not source.mentions("HelmRelease"):
         return False

@@ -15,7 +15,7 @@ from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
-from foretell.kubernetes.inputs import Vocabulary, read_input
+from foretell.kubernetes.inputs import TokenIndex, read_input
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderProblem, ResourceSet
 from foretell.model.inventory import CLUSTER_LABEL
@@ -49,7 +49,7 @@ _REFERENCE = re.compile(
 _MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
 
 
-def may_deploy_files(chart_names: Iterable[str], source: Vocabulary) -> bool:
+def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
     """Return whether a source may have a Flux or Argo CD object that reads this repository.
 
     Such an object needs one of five words. And a HelmRelease reads only the repository that has its
@@ -66,13 +66,13 @@ def may_deploy_files(chart_names: Iterable[str], source: Vocabulary) -> bool:
     return source.has_match(_DEPLOYS_FOLDERS) or any(map(source.mentions, chart_names))
 
 
-def may_define_clusters(source: Vocabulary) -> bool:
+def may_define_clusters(source: TokenIndex) -> bool:
     """Return whether a source may have a cluster Secret of Argo CD, or make its chart have one."""
     has_label = source.mentions(CLUSTER_LABEL, "cluster") and source.has_match(_CLUSTER_LABEL)
     return has_label or source.mentions("clusterCredentials")
 
 
-def may_install_chart(names: Iterable[str], source: Vocabulary) -> bool:
+def may_install_chart(names: Iterable[str], source: TokenIndex) -> bool:
     """Return whether a source may lead to a remote chart, and its settings or paths have a name.
 
     The content of its files doesn't count, because each user of an operator names it there.
@@ -84,18 +84,18 @@ def may_install_chart(names: Iterable[str], source: Vocabulary) -> bool:
     return inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
 
 
-def may_generate_secrets(source: Vocabulary) -> bool:
+def may_generate_secrets(source: TokenIndex) -> bool:
     """Return whether a source may have a `secretGenerator` of Kustomize."""
     return source.has_match(_SECRET_GENERATOR, KUSTOMIZATION_FILES)
 
 
-def has_admission_policies(source: Vocabulary) -> bool:
+def has_admission_policies(source: TokenIndex) -> bool:
     """Return whether a source seems to have a policy of Kyverno or a constraint of Gatekeeper."""
     is_mentioned = source.mentions("kyverno.io") or source.mentions("gatekeeper.sh")
     return is_mentioned and source.has_match(_ADMISSION_POLICY)
 
 
-def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: Vocabulary) -> bool:
+def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> bool:
     """Return whether the source may have an object that one of the lookup keys asks for."""
     for names, namespace, kind in lookup_keys:
         if not source.mentions(*names, namespace, kind):
@@ -131,12 +131,12 @@ def _find_kinds(text: bytes) -> frozenset[str]:
     return frozenset(name.decode() for name in _KIND_FIELD.findall(_REFERENCE.sub(b"", text)))
 
 
-def may_provide_any(references: Iterable[FluxReference], source: Vocabulary) -> bool:
+def may_provide_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
     """Return whether the source may define one of the objects that Flux objects refer to."""
     return any(_may_provide(source, reference) for reference in references)
 
 
-def may_refer_to_any(references: Iterable[FluxReference], source: Vocabulary) -> bool:
+def may_refer_to_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
     """Return whether the source may have a Flux object that refers to one of these objects."""
     inputs = source.inputs
     # A remote base can have any object. A remote chart takes such fields from its values.
@@ -151,7 +151,7 @@ def may_refer_to_any(references: Iterable[FluxReference], source: Vocabulary) ->
     return False
 
 
-def _may_provide(source: Vocabulary, reference: FluxReference) -> bool:
+def _may_provide(source: TokenIndex, reference: FluxReference) -> bool:
     if reference.kind != "Secret" and source.inputs.has_remote_files:
         return True
     if not source.mentions(reference.namespace, reference.name):

@@ -21,6 +21,7 @@ from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.cluster_facts import ClusterFacts, asks_for_apis
 from foretell.kubernetes.gitops.deploying_charts import (
     ChartValues,
     find_deploying_charts,
@@ -31,7 +32,6 @@ from foretell.kubernetes.gitops.inputs import (
     find_deployer_inputs,
     find_source_inputs,
 )
-from foretell.kubernetes.gitops.knowledge import Knowledge, asks_for_apis
 from foretell.kubernetes.gitops.pairs import (
     DeployerKey,
     ObjectSource,
@@ -54,7 +54,7 @@ from foretell.kubernetes.gitops.skipped import (
     may_refer_to_any,
     read_possible_secrets,
 )
-from foretell.kubernetes.inputs import InputFinder, Inputs, Vocabulary, encode
+from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex, encode
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
@@ -104,23 +104,23 @@ async def walk_sources(
     errors become render problems.
     """
     contexts = [start.context for start in (current, proposed) if start]
-    knowledge = Knowledge.from_configs(contexts)
+    facts = ClusterFacts.from_configs(contexts)
     earlier_values: list[Mapping[str, Any]] = []
     for number in range(_MAX_WALKS):
-        contexts = knowledge.apply(contexts)
+        contexts = facts.apply(contexts)
         current_side = WalkedSide(contexts[0], current.sources) if current else None
         proposed_side = WalkedSide(contexts[-1], proposed.sources) if proposed else None
         walk = _Walk(current_side, proposed_side, finder, context)
         with explain_programs(_WALKS_AGAIN) if number else nullcontext():
             pairs = await walk.run()
-        learned = await knowledge.learn(pairs, contexts)
-        if learned == knowledge:
+        learned = await facts.learn(pairs, contexts)
+        if learned == facts:
             return _extend_root(pairs, values=earlier_values), contexts
-        if learned.unresolved_variables != knowledge.unresolved_variables:
+        if learned.unresolved_variables != facts.unresolved_variables:
             # The next walk hides these values, but copies of them must still be masked.
             for render in pairs.renders:
                 earlier_values += render.values
-        knowledge = learned
+        facts = learned
     return _extend_root(pairs, values=earlier_values, problems=[_UNSETTLED]), contexts
 
 
@@ -575,20 +575,20 @@ class _Walk:
         return current ^ proposed
 
     async def _search(
-        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry], need: _Need
+        self, matches: Callable[[TokenIndex], bool], entries: Iterable[_Entry], need: _Need
     ) -> bool:
         """Mark the entries whose words match as needed. Return whether there are any."""
         return self._mark_needed(await self._select(matches, entries), need)
 
     async def _select(
-        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+        self, matches: Callable[[TokenIndex], bool], entries: Iterable[_Entry]
     ) -> list[str]:
         """Return the keys of the skipped entries whose words match."""
         skipped = [entry for entry in entries if entry.key not in self._needed]
         return await self._match(matches, skipped)
 
     async def _match(
-        self, matches: Callable[[Vocabulary], bool], entries: Iterable[_Entry]
+        self, matches: Callable[[TokenIndex], bool], entries: Iterable[_Entry]
     ) -> list[str]:
         """Return the keys of the entries whose words match in the head."""
         if self._finder is None:
@@ -600,7 +600,7 @@ class _Walk:
         return await self._finder.select(self._finder.changes.head, inputs, matches)
 
     async def _search_clusters(
-        self, matches: Callable[[Any, Vocabulary], bool], wanted: Mapping[str, object], need: _Need
+        self, matches: Callable[[Any, TokenIndex], bool], wanted: Mapping[str, object], need: _Need
     ) -> bool:
         """Like `_search`, for what is `wanted` in each cluster."""
         count = len(self._needed)

@@ -28,7 +28,7 @@ _API = re.compile(r"[\w.-]{1,253}/\w{1,63}/\w{1,63}", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Knowledge:
+class ClusterFacts:
     """What the renders need to know. The sequences have an entry for each side that exists.
 
     The fields are those of `RenderContext`.
@@ -45,7 +45,7 @@ class Knowledge:
         return cls(_combine(list(map(_list_configured, contexts))), [{} for _ in contexts])
 
     def apply(self, contexts: Sequence[RenderContext]) -> list[RenderContext]:
-        """Return the contexts with this knowledge."""
+        """Return the contexts with these facts."""
         informed = []
         for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True):
             context = replace(
@@ -60,17 +60,17 @@ class Knowledge:
         """Return what is known after a walk. It's equal to this if the walk has found nothing."""
         hidden = self.unresolved_variables or _find_variables_to_hide(pairs)
         assumed = self.assumed_values or _find_values_to_assume(pairs)
-        knowledge = replace(self, unresolved_variables=hidden, assumed_values=assumed)
+        facts = replace(self, unresolved_variables=hidden, assumed_values=assumed)
         renders = pairs.renders
         if any(map(asks_for_apis, renders)):
             apis = list(map(_list_apis, _list_known(pairs)))
             if _may_ask_for_any(renders, _list_differences(self.crd_apis, apis)):
-                knowledge = replace(knowledge, crd_apis=apis)
+                facts = replace(facts, crd_apis=apis)
         if any(map(may_use_clusters, list_objects(renders))):
             sides = zip(contexts, _list_known(pairs), strict=True)
             clusters = [await _find_clusters(context, objects) for context, objects in sides]
-            knowledge = replace(knowledge, clusters=_combine(clusters))
-        return knowledge
+            facts = replace(facts, clusters=_combine(clusters))
+        return facts
 
 
 def asks_for_apis(render: Render) -> bool:
