@@ -186,7 +186,7 @@ class AmbiguousYaml(NotRenderable):
     """A deployer may read other values from a text than Foretell does."""
 
     reason = "ambiguous"
-    diagnostic_reason = Reason.ODD_YAML
+    diagnostic_reason = Reason.MALFORMED_YAML
 
     @classmethod
     def at(cls, location: str, construct: str) -> Self:

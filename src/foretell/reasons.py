@@ -59,7 +59,7 @@ class Reason(StrEnum):
     `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
 
     Check the field's spelling."""
-    ODD_YAML = "odd-yaml"
+    MALFORMED_YAML = "malformed-yaml"
     """kubectl, Helm, kustomize or helmfile may read other values from a text than Foretell does.
 
     `values.yaml, line 4: deployers differ in how they read a tag`
@@ -214,7 +214,7 @@ class Reason(StrEnum):
 
     If you merge into that branch, set `discovery.branch`. If the source is this repository, add it
     to `discovery.repoAliases`."""
-    RENDERED_ALONE = "rendered-alone"
+    RENDERED_STANDALONE = "rendered-standalone"
     """A folder or a chart was rendered by itself, because Foretell found nothing that deploys it,
     or couldn't follow what does. That includes a base whose overlays all hide the change.
 

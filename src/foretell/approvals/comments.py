@@ -167,19 +167,19 @@ def group_plans(plans: Iterable[WaitingPlan], limit: int) -> list[list[WaitingPl
     A plan that destroys a stack stands alone, so that people can keep that stack.
     """
     shared: list[list[WaitingPlan]] = []
-    alone, room = [], 0
+    standalone, room = [], 0
     for waiting in plans:
         length = len(_describe_plan(waiting)) + _make_diff(waiting).measure()
         length += measure_record(PostedPlans((waiting.approval,)))
         if waiting.is_removed or length > limit - _INSTRUCTIONS_LENGTH:
-            alone.append([waiting])
+            standalone.append([waiting])
             continue
         if length > room:
             shared.append([])
             room = limit - _INSTRUCTIONS_LENGTH
         shared[-1].append(waiting)
         room -= length
-    return [*shared, *alone]
+    return [*shared, *standalone]
 
 
 def format_plan_comment(

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 from foretell.discovery.aliases import parse_url
-from foretell.discovery.alone import describe_assumption
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
     describe_targets,
@@ -27,6 +26,7 @@ from foretell.discovery.inventory import (
     read_enabled,
 )
 from foretell.discovery.questions import Question
+from foretell.discovery.standalone import describe_assumption
 from foretell.discovery.suggestions import Suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import Discovery, discover

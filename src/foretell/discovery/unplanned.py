@@ -15,12 +15,12 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from foretell.discovery.alone import LoneSource, LoneSources, collect_sources
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_included_overlay
 from foretell.discovery.proposals import describe_path
+from foretell.discovery.standalone import StandaloneSource, StandaloneSources, collect_sources
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
@@ -39,7 +39,7 @@ def find_unplanned_sources(
     url: str,
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
-) -> LoneSources:
+) -> StandaloneSources:
     """Return the renders of some changed files that no target has covered.
 
     Args:
@@ -49,7 +49,7 @@ def find_unplanned_sources(
     graph, aliases = build_graph(files, url, settings)
     finder = _SourceFinder(graph, settings)
 
-    sources: list[LoneSource] = []
+    sources: list[StandaloneSource] = []
     for file, file_uses in uses.items():
         sources += finder.list_sources(file, file_uses)
     sources += finder.list_moved_sources(uses)
@@ -68,7 +68,7 @@ class _SourceFinder:
             *graph.find_flux_clusters(),
         }
 
-    def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[LoneSource]:
+    def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
         """Yield a source for each revision of each unplanned render of a file."""
         planned = {use.paths for use in uses}
         deployed = {path for use in uses if use.deployer for path in use.paths}
@@ -76,7 +76,9 @@ class _SourceFinder:
             if self._is_candidate(path) and not self._is_established(path, deployed):
                 yield from self._list_renders(path, planned)
 
-    def list_moved_sources(self, uses: Mapping[str, Sequence[SourceUse]]) -> Iterator[LoneSource]:
+    def list_moved_sources(
+        self, uses: Mapping[str, Sequence[SourceUse]]
+    ) -> Iterator[StandaloneSource]:
         """Yield both revisions of a kustomization, if exactly one is removed and one is added."""
         deployed = {
             path for own in uses.values() for use in own if use.deployer for path in use.paths
@@ -134,7 +136,7 @@ class _SourceFinder:
         readers = self._graph.find_all_readers(path)
         return any(reader in known or is_within(reader, directories) for reader in readers)
 
-    def _list_renders(self, path: str, planned: set[tuple[str, ...]]) -> Iterator[LoneSource]:
+    def _list_renders(self, path: str, planned: set[tuple[str, ...]]) -> Iterator[StandaloneSource]:
         guesses = list(build_targets_at(self._graph, path, self._settings))
         by_revision = {guess.revision: guess for guess in guesses}
         is_chart = guesses[0].is_chart
@@ -162,7 +164,7 @@ class _SourceFinder:
         return sorted(filter(self._is_in_all_revisions, usable))
 
 
-def _make_source(guess: DiscoveredTarget, suggestion: str) -> LoneSource:
+def _make_source(guess: DiscoveredTarget, suggestion: str) -> StandaloneSource:
     path = guess.path or "."
     if guess.files:
         destination = guess.files[0]
@@ -176,6 +178,6 @@ def _make_source(guess: DiscoveredTarget, suggestion: str) -> LoneSource:
 
     assumption = f"{render}, in case you deploy it that way. No planned target gets this change"
     guess = replace(guess, environment=destination, resource="")
-    return LoneSource(
+    return StandaloneSource(
         guess, guess.deployment, assumption, suggestion, kind=AssumptionKind.UNPLANNED_SOURCE
     )

@@ -78,7 +78,7 @@ def _assume(done: Done, assumption: Assumption, context: DispatchContext) -> Don
         # An unplanned source is only shown because of this change, so its note isn't folded away.
         is_unplanned = assumption.kind is AssumptionKind.UNPLANNED_SOURCE
         diagnostic = Diagnostic(
-            Reason.RENDERED_ALONE,
+            Reason.RENDERED_STANDALONE,
             assumption.detail,
             is_preexisting=is_in_both_revisions and not is_unplanned,
             suggestion=assumption.suggestion,

@@ -523,7 +523,9 @@ class KubernetesAgent(Agent, Generic[C]):
                 if error.reason != AmbiguousYaml.reason:
                     raise
                 unknown = KindResult(MANIFEST, "", "", has_changes=None)
-                return Done((unknown,), diagnostics=(Diagnostic(Reason.ODD_YAML, error.message),))
+                return Done(
+                    (unknown,), diagnostics=(Diagnostic(Reason.MALFORMED_YAML, error.message),)
+                )
 
         sides.phases.begin("render")
         configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)

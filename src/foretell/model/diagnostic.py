@@ -14,7 +14,7 @@ from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
 ASSUMPTIONS = frozenset(
-    {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_ALONE, Reason.REPAIRED}
+    {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_STANDALONE, Reason.REPAIRED}
 )
 """With one of these, a change is shown, but needs review."""
 INFORMATIONAL = frozenset(

@@ -16,10 +16,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from foretell.discovery.alone import LoneSources, find_declared_files, find_lone_sources
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.references import simplify
 from foretell.discovery.revisions import RevisionInventories
+from foretell.discovery.standalone import (
+    StandaloneSources,
+    find_declared_files,
+    find_standalone_sources,
+)
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
@@ -59,7 +63,7 @@ _UNLISTED = "no kustomization lists it: add it to one, if it should be deployed"
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
 Uses = Mapping[str, Sequence[SourceUse]]
 """What the deployers of each file, if any, do with it."""
-_SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, Uses], LoneSources]
+_SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, Uses], StandaloneSources]
 
 
 def remove_unused_defaults(
@@ -235,13 +239,13 @@ class FallbackRenderer:
         unread = {path: uses for path, uses in self._find_unrendered_files().items() if not uses}
         if not unread:
             return
-        reports, _ = await self._plan_alone(unread, starts_at_deployers=True)
+        reports, _ = await self._plan_standalone(unread, starts_at_deployers=True)
         shown = []
         for rollup in select_affected(_list_targets(reports)):
             has_result = bool(rollup.resources) or _lacks_only_deployers(rollup)
             if rollup.has_crashed or (has_result and not rollup.changed_files.isdisjoint(unread)):
                 shown.append(rollup)
-        self._add_lone_targets(reports, shown)
+        self._add_standalone_targets(reports, shown)
 
     async def _render_without_deployers(self) -> None:
         """Third, render the outermost overlays, charts and manifests that read a file.
@@ -251,19 +255,21 @@ class FallbackRenderer:
         uses = self._find_unrendered_files()
         if not uses:
             return
-        reports, lone = await self._plan_alone(uses, starts_at_deployers=False)
+        reports, standalone = await self._plan_standalone(uses, starts_at_deployers=False)
         tried = select_affected(_list_targets(reports))
-        self._add_lone_targets(reports, [rollup for rollup in tried if _has_news(rollup, uses)])
-        self.files = tuple(_explain_unread(file, tried, lone) for file in self.files)
-        self.suggestions += self._list_suggestions(tried, lone)
+        self._add_standalone_targets(
+            reports, [rollup for rollup in tried if _has_news(rollup, uses)]
+        )
+        self.files = tuple(_explain_unread(file, tried, standalone) for file in self.files)
+        self.suggestions += self._list_suggestions(tried, standalone)
 
     async def _render_unplanned_sources(self) -> None:
         """Last, render the files that change no target in the ways that discovery has left out."""
         uses = self._find_files_without_effect()
         if not uses:
             return
-        all_inputs, lone = await self.planner.isolation.run(
-            _find_lone_sources, find_unplanned_sources, self.change, uses
+        all_inputs, standalone = await self.planner.isolation.run(
+            _find_standalone_sources, find_unplanned_sources, self.change, uses
         )
         # These sources are most likely not deployed, so a rule must not block because of them.
         planner = replace(self.planner.only_affected(), policies=())
@@ -271,9 +277,9 @@ class FallbackRenderer:
 
         targets = _list_targets(reports)
         changed = [rollup for rollup in targets if rollup.resources or rollup.has_crashed]
-        self._add_lone_targets(reports, changed)
+        self._add_standalone_targets(reports, changed)
 
-        notes = dict.fromkeys(uses, _TOO_MANY_SOURCES) if lone.are_too_many else {}
+        notes = dict.fromkeys(uses, _TOO_MANY_SOURCES) if standalone.are_too_many else {}
         for rollup in filter(fails_on_assumption, targets):
             note = f"{rollup.target.resource_name} no longer renders on its own"
             notes |= dict.fromkeys(rollup.changed_files, note)
@@ -293,7 +299,9 @@ class FallbackRenderer:
                 uses[path].append(use)
         return {path: own for path, own in uses.items() if not matches_any(path, self._ignored)}
 
-    def _list_suggestions(self, tried: Sequence[TargetRollup], lone: LoneSources) -> Iterator[str]:
+    def _list_suggestions(
+        self, tried: Sequence[TargetRollup], standalone: StandaloneSources
+    ) -> Iterator[str]:
         """Yield the lines of the sources that read a file that isn't covered, or else its own."""
         asked = {path for question in self.change.questions for path in question.paths}
         unread = []
@@ -302,7 +310,7 @@ class FallbackRenderer:
                 continue
             readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
             for target in readers:
-                yield lone.assumptions[target.resource_identifier].suggestion
+                yield standalone.assumptions[target.resource_identifier].suggestion
             is_for_stacks = file.input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT)
             if not (readers or is_for_stacks or is_within(file.path, asked)):
                 unread.append(file.path)
@@ -318,18 +326,18 @@ class FallbackRenderer:
             return [folder]
         return paths
 
-    async def _plan_alone(
+    async def _plan_standalone(
         self, uses: Uses, *, starts_at_deployers: bool
-    ) -> tuple[list[PlanReport], LoneSources]:
+    ) -> tuple[list[PlanReport], StandaloneSources]:
         """Return the reports for these files, and what was found out about them."""
-        find = partial(find_lone_sources, starts_at_deployers=starts_at_deployers)
-        all_inputs, lone = await self.planner.isolation.run(
-            _find_lone_sources, find, self.change, uses
+        find = partial(find_standalone_sources, starts_at_deployers=starts_at_deployers)
+        all_inputs, standalone = await self.planner.isolation.run(
+            _find_standalone_sources, find, self.change, uses
         )
-        return await self.planner.only_affected().plan(all_inputs), lone
+        return await self.planner.only_affected().plan(all_inputs), standalone
 
-    def _add_lone_targets(
-        self, lone_reports: Sequence[PlanReport], shown: Sequence[TargetRollup]
+    def _add_standalone_targets(
+        self, standalone_reports: Sequence[PlanReport], shown: Sequence[TargetRollup]
     ) -> None:
         if not shown:
             return
@@ -337,7 +345,7 @@ class FallbackRenderer:
             report = self.reports[0]
         else:
             report = replace(
-                lone_reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=()
+                standalone_reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=()
             )
         self._add_targets(report, shown)
 
@@ -370,18 +378,18 @@ def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
     return replace(inputs, assumptions=assumptions, base_configs=base_configs)
 
 
-def _find_lone_sources(
+def _find_standalone_sources(
     find: _SourceFinder, change: PlannedChange, uses: Uses
-) -> tuple[Sequence[PlanInputs], LoneSources]:
+) -> tuple[Sequence[PlanInputs], StandaloneSources]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
     settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
-    lone = find(files, origin.url, settings, uses)
+    standalone = find(files, origin.url, settings, uses)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
-    base, head = (add_items(empty, content) for content in lone.inventories)
-    inventories = RevisionInventories(base, head, assumptions=lone.assumptions)
-    return inventories.make_plan_inputs(change.base, change.head, change.changes), lone
+    base, head = (add_items(empty, content) for content in standalone.inventories)
+    inventories = RevisionInventories(base, head, assumptions=standalone.assumptions)
+    return inventories.make_plan_inputs(change.base, change.head, change.changes), standalone
 
 
 def _find_declared_files(change: PlannedChange) -> dict[str, bool]:
@@ -486,21 +494,21 @@ def _add_note(file: ChangedFile, note: str | None) -> ChangedFile:
 
 
 def _explain_unread(
-    file: ChangedFile, tried: Sequence[TargetRollup], lone: LoneSources
+    file: ChangedFile, tried: Sequence[TargetRollup], standalone: StandaloneSources
 ) -> ChangedFile:
     """Say why a file is still not covered. A kustomization's tests and examples needn't be."""
     if not file.is_unread:
         return file
-    if file.path in lone.strays:
+    if file.path in standalone.strays:
         return ChangedFile(file.path, Coverage.NO_INPUT, note=_STRAY)
-    if file.path in lone.unlisted and is_skipped(file.path) and not file.blocks:
+    if file.path in standalone.unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
     readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
     if readers:
         advice = (
             f"nothing is known to deploy {readers[0].resource_name}. On its own, no object changes"
         )
-    elif file.path in lone.unlisted:
+    elif file.path in standalone.unlisted:
         advice = _UNLISTED
     else:
         return file

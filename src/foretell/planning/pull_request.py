@@ -156,7 +156,7 @@ def _discover(
     """Discover the inventories under the head's settings, and under the base's."""
     base, head, origin = files.changes.base, files.changes.head, files.origin
     both = open_checkouts(base, head)
-    alone = discover_repository(RepositoryFiles(both.revisions[:1]), origin, current.discovery)
+    base_only = discover_repository(RepositoryFiles(both.revisions[:1]), origin, current.discovery)
     # Otherwise, the head could pass off another repository as this one.
     urls = current.discovery.model_dump(include={"branch", "repo_aliases", "allowed_sources"})
 
@@ -171,7 +171,7 @@ def _discover(
 
     together = discover(current.discovery)
     approved = [describe(together)]
-    if lost := list(_find_lost_targets(alone.targets, together.targets, both)):
+    if lost := list(_find_lost_targets(base_only.targets, together.targets, both)):
         targets = [*lost, *(replace(target, revision=1) for target in lost)]
         approved.append(describe(replace(together, targets=targets)))
     if not differ_in_more_than_stacks(current.discovery, proposed.discovery):
@@ -180,7 +180,9 @@ def _discover(
 
 
 def _find_lost_targets(
-    alone: Iterable[DiscoveredTarget], together: Sequence[DiscoveredTarget], files: RepositoryFiles
+    base_only: Iterable[DiscoveredTarget],
+    together: Sequence[DiscoveredTarget],
+    files: RepositoryFiles,
 ) -> Iterator[DiscoveredTarget]:
     """Yield the base's targets that the head's files would hide, rename or give other values."""
 
@@ -195,7 +197,7 @@ def _find_lost_targets(
         if target.revision == 1 or target.names not in kept
     }
     paths = files.revisions[1].paths
-    for target in alone:
+    for target in base_only:
         names = _MARKER_FILES.get(target.tool, ())
         markers = [posixpath.join(target.path, name) for name in names] or [target.path]
         inputs = *target.files, *target.variant.backend_files

@@ -27,7 +27,7 @@ from foretell.reasons import Reason
 from foretell.text.nested import get_map
 
 _CLUSTER_KEYS = ("apiVersions", "kubeVersion")
-_ENDED_BY_LINE = (Reason.RENDERED_ALONE, Reason.DEFAULT_VALUES)
+_ENDED_BY_LINE = (Reason.RENDERED_STANDALONE, Reason.DEFAULT_VALUES)
 _MAX_WIDTH = 96
 """Longer entries are spread over several lines, so that a comment doesn't scroll sideways."""
 

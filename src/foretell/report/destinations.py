@@ -92,8 +92,8 @@ class Destinations:
         for rollup in targets:
             name, environment = clusters[rollup.target.id], rollup.target.environment_name
             if len(environments_by_cluster[name]) > 1:  # one cluster hosts several environments
-                is_alone = len(clusters_by_environment[environment]) == 1
-                name = environment if is_alone else f"{environment}/{name}"
+                is_only_cluster = len(clusters_by_environment[environment]) == 1
+                name = environment if is_only_cluster else f"{environment}/{name}"
             self._names[rollup.target.id] = name
             self._by_environment[environment].add(name)
         self._destination_names = {*self._by_environment, *self._names.values()}

@@ -33,7 +33,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.MISSING_SOURCE: Explanation("a source isn't in git", "Commit that source"),
     Reason.UNSUPPORTED: Explanation("Foretell lacks a feature that is used", _REVIEW),
     Reason.UNKNOWN_FIELD: Explanation("a field is unknown", "Check the field's spelling"),
-    Reason.ODD_YAML: Explanation("its YAML is ambiguous", "Rewrite that line as plain YAML"),
+    Reason.MALFORMED_YAML: Explanation("its YAML is ambiguous", "Rewrite that line as plain YAML"),
     Reason.ENCRYPTED: Explanation("an input is encrypted", "Decrypt it locally, and compare it"),
     Reason.PLUGIN: Explanation("it needs a plug-in", _REVIEW),
     Reason.UNKNOWN_CLUSTERS: Explanation(

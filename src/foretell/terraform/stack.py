@@ -142,15 +142,15 @@ def read_stack(
     module_path: str,
     var_files: Sequence[str] = (),
     *,
-    is_alone: bool = False,
+    is_standalone: bool = False,
     environment: Mapping[str, str] | None = None,
 ) -> Stack:
     """Return the stack of a root module. `var_files` are relative to that module.
 
     It has the module's folder without nested stacks, the variables files, and each path that the
     code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too,
-    unless `is_alone` is set. With the values in `environment`, a unit has only the files that it
-    reads with those. Raises AgentRejected if the module or a variables file is missing.
+    unless `is_standalone` is set. With the values in `environment`, a unit has only the files that
+    it reads with those. Raises AgentRejected if the module or a variables file is missing.
     """
     tree = tree.resolve()
     folder = safe_join(tree, module_path)
@@ -165,7 +165,7 @@ def read_stack(
     search.visit([module, *var_paths, *find_version_files(tree, module)])
     if unit := read_unit(disk, module, environment):
         _visit_unit(reads, unit)
-    upstreams = list(_list_upstreams(disk, unit)) if unit and not is_alone else []
+    upstreams = list(_list_upstreams(disk, unit)) if unit and not is_standalone else []
     for upstream in upstreams:
         _visit_unit(reads, upstream)
     files = {

@@ -287,7 +287,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         "local-url": adding(application(repoURL="file:///etc")),
     },
     Reason.UNKNOWN_FIELD: {"typo": adding(application(directory={"recursive": True}))},
-    Reason.ODD_YAML: {
+    Reason.MALFORMED_YAML: {
         "invalid-file": Commit(ARGO, {"base/pod.yaml": "'kind': Pod\n...\n]"}),
         "merge-key": Commit(
             ARGO, {"base/flags.yaml": manifest("ConfigMap", "flags") + "data: {a: b, <<: {a: c}}"}
@@ -370,7 +370,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             {ROOT: application(repoURL=OTHER_URL)}, SCALED, {"assumedAliases": [OTHER_URL]}
         )
     },
-    Reason.RENDERED_ALONE: {
+    Reason.RENDERED_STANDALONE: {
         "no-deployer": Discovered(
             KustomizeAgent,
             {"path": "overlays/production"},

@@ -116,7 +116,7 @@ async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: S
     result = await shop.plan(TWO_OVERLAYS, edits)
 
     assert [target["environmentName"] for target in result.targets] == ["production", "staging"]
-    assert Reason.RENDERED_ALONE not in result.reasons
+    assert Reason.RENDERED_STANDALONE not in result.reasons
     assert not any(file["note"] for file in result.changed_files.values())
     assert "```yaml" not in result.comment
 
@@ -132,7 +132,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
 
     assert (result.code, result.risk) == (0, "review")
     assert result.plans[0]["headline"].endswith("replicas 2 → 3 on deploy/base")
-    diagnostic = result.get_diagnostic(Reason.RENDERED_ALONE)
+    diagnostic = result.get_diagnostic(Reason.RENDERED_STANDALONE)
     assert not diagnostic.is_preexisting
     assert diagnostic.detail in result.comment
 
@@ -187,7 +187,7 @@ async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: 
     result = await shop.plan(files, {"argo/tag": "2"})
 
     assert result.changes
-    assert Reason.RENDERED_ALONE not in result.reasons
+    assert Reason.RENDERED_STANDALONE not in result.reasons
     assert not any(file["note"] for file in result.changed_files.values())
 
 

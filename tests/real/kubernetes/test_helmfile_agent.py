@@ -119,13 +119,13 @@ async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> 
 @pytest.mark.parametrize(
     ("edits", "reason", "text"),
     [
-        ({"plain.yaml": "a: false\n<<: {a: true}"}, Reason.ODD_YAML, "plain.yaml, line 2"),
+        ({"plain.yaml": "a: false\n<<: {a: true}"}, Reason.MALFORMED_YAML, "plain.yaml, line 2"),
         (
             {"web.yaml.gotmpl": 'a: 1\n{{ print "--" "-" }}\na: 2'},
-            Reason.ODD_YAML,
+            Reason.MALFORMED_YAML,
             "web.yaml.gotmpl, line 2",
         ),
-        ({"web.yaml.gotmpl": "a: no # ref+"}, Reason.ODD_YAML, "web.yaml.gotmpl, line 1"),
+        ({"web.yaml.gotmpl": "a: no # ref+"}, Reason.MALFORMED_YAML, "web.yaml.gotmpl, line 1"),
         (helmfile(BOTH_FILES, helmBinary="./tools/h"), Reason.OLD_ERROR, "tools/h"),
         (helmfile(BOTH_FILES, helmBinary="helm3"), Reason.UNSUPPORTED, "helmBinary"),
         (

@@ -56,6 +56,6 @@ async def test_an_ambiguous_source_is_unknown(
     planner: Planner, files: Files, edits: Files, text: str
 ) -> None:
     done = await planner.commit(files, edits)
-    assert text in join_details(done, Reason.ODD_YAML)
+    assert text in join_details(done, Reason.MALFORMED_YAML)
     assert not done.failure
     assert None in [result.has_changes for result in done.results]

@@ -91,7 +91,7 @@ def test_an_overlay_is_rendered_once_on_its_own(
     code, (target,), (file,) = plan(deployer, BUMP)
     (change,), (assumption,) = target["diff"]["resources"], target["assumptions"]
     assert (change["kind"], change["namespace"], change["name"]) == ("Deployment", namespace, "web")
-    assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
+    assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
     for key in ("`clusters`", "`plugins`"):
         assert (key in assumption) == (key == setting)
     assert (code, target["hasChanges"], file["coverage"]) == (0, True, "planned")
@@ -150,7 +150,7 @@ def test_a_deployer_that_nothing_deploys_is_followed(plan: Plan) -> None:
     _, (target,), _ = plan(deployer | other, BUMP)
     (change,) = target["diff"]["resources"]
     assert (change["namespace"], change["name"]) == ("shop", "eu-web")
-    assert "argo/web.yaml" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
+    assert "argo/web.yaml" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
 
 
 def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
@@ -172,7 +172,7 @@ def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
     unused = "apps/web/common/kustomization.yaml"
     files = {unused: "resources: [web.yaml]", "apps/web/common/web.yaml": DEPLOYMENT}
     _, (target,), _ = plan(files, {unused: "resources: [web.yaml]\nnamePrefix: a-"})
-    assert "apps/web/common" in get_diagnostic(Reason.RENDERED_ALONE, target).detail
+    assert "apps/web/common" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
 
 
 def test_a_deployer_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:

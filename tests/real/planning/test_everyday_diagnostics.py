@@ -26,7 +26,7 @@ from tests.support.kubernetes.gitops import manifest
 
 APPS = {"web": App({"tag": "1.0.0"}), "api": App()}
 BUMPED = {**APPS, "web": App({"tag": "1.0.1"})}
-ODD_OBJECT = """\
+MALFORMED_OBJECT = """\
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: alerts}
@@ -67,36 +67,36 @@ def get_headline(run: Run) -> str:
 
 
 @pytest.mark.parametrize("route", ["helm", "flux", "argo-cd", "helmfile"])
-async def test_an_odd_object_does_not_hide_the_others(shop: Shop, route: str) -> None:
-    odd = {"templates/alerts.yaml": ODD_OBJECT % 1}
-    before, after = (ROUTES[route](with_files(apps, odd)) for apps in (APPS, BUMPED))
+async def test_a_malformed_object_does_not_hide_the_others(shop: Shop, route: str) -> None:
+    malformed = {"templates/alerts.yaml": MALFORMED_OBJECT % 1}
+    before, after = (ROUTES[route](with_files(apps, malformed)) for apps in (APPS, BUMPED))
     run = await shop.plan_pull_request(shop.propose(before, after))
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
-    assert list_diagnostics(run) == {("odd-yaml", True)}
+    assert list_diagnostics(run) == {("malformed-yaml", True)}
     assert "unknown" not in get_headline(run).lower()
     opening, about = run.comment.split(ABOUT)
-    detail = run.get_diagnostic(Reason.ODD_YAML).detail
+    detail = run.get_diagnostic(Reason.MALFORMED_YAML).detail
     assert detail not in opening
     assert about.count(detail) == 1
 
 
-async def test_an_odd_object_that_changes_is_unknown(shop: Shop) -> None:
-    before = write_helm(with_files(APPS, {"templates/alerts.yaml": ODD_OBJECT % 1}))
-    after = write_helm(with_files(BUMPED, {"templates/alerts.yaml": ODD_OBJECT % 2}))
+async def test_a_malformed_object_that_changes_is_unknown(shop: Shop) -> None:
+    before = write_helm(with_files(APPS, {"templates/alerts.yaml": MALFORMED_OBJECT % 1}))
+    after = write_helm(with_files(BUMPED, {"templates/alerts.yaml": MALFORMED_OBJECT % 2}))
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
-    assert list_diagnostics(run) == {("odd-yaml", False)}
+    assert list_diagnostics(run) == {("malformed-yaml", False)}
 
 
-async def test_the_secret_of_an_odd_object_stays_masked(shop: Shop) -> None:
+async def test_the_secret_of_a_malformed_object_stays_masked(shop: Shop) -> None:
     secret = (
         f"apiVersion: v1\nkind: Secret\nmetadata: {{name: a}}\nstringData:\n  a: !=\n  b: {CANARY}"
     )
-    odd = {"templates/odd.yaml": secret}
-    after = with_files({**APPS, "web": App({"greeting": CANARY})}, odd)
+    malformed = {"templates/malformed.yaml": secret}
+    after = with_files({**APPS, "web": App({"greeting": CANARY})}, malformed)
     run = await shop.plan_pull_request(
-        shop.propose(write_helm(with_files(APPS, odd)), write_helm(after))
+        shop.propose(write_helm(with_files(APPS, malformed)), write_helm(after))
     )
     assert "GREETING" in run.comment
     assert_absent(CANARY, run.text)
@@ -106,17 +106,17 @@ async def test_a_preexisting_diagnostic_blocks_under_a_mandatory_rule(shop: Shop
     rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
     policies = {"policies": [{"name": "all", "rules": [{"planValidationOpa": rule}]}]}
     inventory = {"inventory.yaml": json.dumps(policies | {"discovery": {}})}
-    odd = {"templates/alerts.yaml": ODD_OBJECT % 1}
-    before, after = (write_helm(with_files(apps, odd)) for apps in (APPS, BUMPED))
+    malformed = {"templates/alerts.yaml": MALFORMED_OBJECT % 1}
+    before, after = (write_helm(with_files(apps, malformed)) for apps in (APPS, BUMPED))
     shop.propose(before | inventory, after)
     run = await shop.plan_on_laptop()
     assert (run.code, run.risk) == (3, "blocked")
 
 
 @pytest.mark.parametrize("text", ["greeting: !=\n", " greeting: hi\nreplicas: 2\n"])
-async def test_an_odd_values_file_does_not_hide_other_releases(shop: Shop, text: str) -> None:
-    odd = {"charts/api/values-prod.yaml": text}
-    shop.propose(write_helmfile(APPS) | odd, write_helmfile(BUMPED) | odd)
+async def test_a_malformed_values_file_does_not_hide_other_releases(shop: Shop, text: str) -> None:
+    malformed = {"charts/api/values-prod.yaml": text}
+    shop.propose(write_helmfile(APPS) | malformed, write_helmfile(BUMPED) | malformed)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
 
@@ -286,7 +286,7 @@ async def test_policies_of_kyverno_are_said_not_to_be_evaluated(shop: Shop) -> N
     assert (run.risk, "Kyverno" in opening, "foretell render" in about) == ("routine", False, True)
 
 
-ODD_ANNOTATION = "  annotations:\n    op: !=\n"
+MALFORMED_ANNOTATION = "  annotations:\n    op: !=\n"
 
 
 def write_deployer(name: str, path: str, metadata: str = "") -> str:
@@ -299,11 +299,11 @@ def write_deployer(name: str, path: str, metadata: str = "") -> str:
 
 
 @pytest.mark.parametrize("folder", ["apps", "apps/templates"])
-async def test_an_odd_application_may_deploy_the_changed_file(shop: Shop, folder: str) -> None:
+async def test_a_malformed_application_may_deploy_the_changed_file(shop: Shop, folder: str) -> None:
     files = {
         "argocd/root.yaml": write_deployer("root", "apps"),
         f"{folder}/a.yaml": write_deployer("a", "web"),
-        f"{folder}/b.yaml": write_deployer("b", "web", ODD_ANNOTATION),
+        f"{folder}/b.yaml": write_deployer("b", "web", MALFORMED_ANNOTATION),
         "web/web.yaml": DEPLOYMENT % "1.0",
     }
     if folder.endswith("templates"):
@@ -311,25 +311,32 @@ async def test_an_odd_application_may_deploy_the_changed_file(shop: Shop, folder
     shop.propose(files, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("unknown", ["Deployment/web"])
-    assert ("odd-yaml", False) in list_diagnostics(run)
+    assert ("malformed-yaml", False) in list_diagnostics(run)
 
 
-async def test_an_odd_file_does_not_hide_its_folder_from_flux(shop: Shop) -> None:
-    shop.propose(write_flux(APPS) | {"apps/web/alerts.yaml": ODD_OBJECT % 1}, write_flux(BUMPED))
+async def test_a_malformed_file_does_not_hide_its_folder_from_flux(shop: Shop) -> None:
+    shop.propose(
+        write_flux(APPS) | {"apps/web/alerts.yaml": MALFORMED_OBJECT % 1}, write_flux(BUMPED)
+    )
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
 
 
-async def test_an_odd_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> None:
-    files = {"argocd/web.yaml": write_deployer("web", "web"), "web/alerts.yaml": ODD_OBJECT % 1}
+async def test_a_malformed_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> None:
+    files = {
+        "argocd/web.yaml": write_deployer("web", "web"),
+        "web/alerts.yaml": MALFORMED_OBJECT % 1,
+    }
     shop.propose(files | {"web/web.yaml": DEPLOYMENT % "1.0"}, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
     assert list_changes(run) == ["Deployment/web"]
-    assert list_diagnostics(run) == {("odd-yaml", True)}
+    assert list_diagnostics(run) == {("malformed-yaml", True)}
 
 
-async def test_an_odd_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
-    hook = (ODD_OBJECT % 1).replace("alerts", "alerts, annotations: {helm.sh/hook: pre-upgrade}")
+async def test_a_malformed_hook_that_starts_to_run_is_unknown(shop: Shop) -> None:
+    hook = (MALFORMED_OBJECT % 1).replace(
+        "alerts", "alerts, annotations: {helm.sh/hook: pre-upgrade}"
+    )
     after = write_helmfile(with_files(APPS, {"templates/hook.yaml": hook}))
     skipping = {"helmfile.yaml": after["helmfile.yaml"] + "helmDefaults: {args: [--no-hooks]}\n"}
     shop.propose(after | skipping, after)

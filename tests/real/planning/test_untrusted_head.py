@@ -358,13 +358,13 @@ ATTACKS = {
     ),
     "violation-in-assumed-source": Case(
         {"app/x.yaml": UNREACHABLE, "other/bad.yaml": BAD},
-        reason=Reason.RENDERED_ALONE,
+        reason=Reason.RENDERED_STANDALONE,
         files=APP | listed(policies=policy(onIncomplete="warn")),
     ),
     "tagged-merge-key": Case(
         {"app/bad.yaml": f"{LIST}!!merge <<: {{items: [{ITEM}]}}"},
         (INCOMPLETE, "app/bad.yaml, line 4"),
-        reason=Reason.ODD_YAML,
+        reason=Reason.MALFORMED_YAML,
     ),
     "odd-separator": Case(
         {"app/web/pod.yaml": f"{BAD}---#: x\n{LIST}"},
@@ -374,7 +374,7 @@ ATTACKS = {
     "items-on-an-object-of-a-chart": Case(
         {"web/templates/pod.yaml": GOOD + "items: []"},
         (INCOMPLETE, "items"),
-        reason=Reason.ODD_YAML,
+        reason=Reason.MALFORMED_YAML,
         files=CHART | listed(web()),
     ),
     "merge-key-in-a-values-file": Case(
@@ -489,11 +489,14 @@ LEGITIMATE = {
     "chart-becomes-plain": Case(
         {"web/templates/pod.yaml": GOOD},
         (),
-        reason=Reason.ODD_YAML,
+        reason=Reason.MALFORMED_YAML,
         files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
     ),
     "folder-becomes-plain": Case(
-        APP, (), reason=Reason.ODD_YAML, files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed()
+        APP,
+        (),
+        reason=Reason.MALFORMED_YAML,
+        files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed(),
     ),
     "repaired-kustomization": Case(
         REPAIR, (), reason=Reason.REPAIRED, files=BROKEN_FOLDER | listed()
@@ -519,7 +522,7 @@ LEGITIMATE = {
     "policy-only-warns": Case(
         {"app/x.yaml": UNREACHABLE, "other/pod.yaml": BAD.replace("true", "false")},
         (INCOMPLETE,),
-        reason=Reason.RENDERED_ALONE,
+        reason=Reason.RENDERED_STANDALONE,
         files=APP | listed(policies=policy(onIncomplete="warn")),
     ),
     "policy-does-not-apply": Case(

@@ -123,7 +123,7 @@ def removal() -> CommitReport:
 
 def assumption() -> CommitReport:
     target = deploy(f"{ASSUMED}/apps/web", IMAGE, findings=[RESTART])
-    diagnostic = Diagnostic(Reason.RENDERED_ALONE, "it was rendered on its own")
+    diagnostic = Diagnostic(Reason.RENDERED_STANDALONE, "it was rendered on its own")
     invocation = replace(target.invocations[0], evidence=Evidence(diagnostics=(diagnostic,)))
     return commit(Risk.REVIEW, replace(target, invocations=(invocation,)))
 

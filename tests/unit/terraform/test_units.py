@@ -33,11 +33,11 @@ Read = Callable[..., Stack]
 
 @pytest.fixture
 def read(tmp_path: Path) -> Read:
-    def read(config: str, files: Mapping[str, str] = {}, *, is_alone: bool = True) -> Stack:
+    def read(config: str, files: Mapping[str, str] = {}, *, is_standalone: bool = True) -> Stack:
         for name, text in {**FILES, UNIT: config, **files}.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name).write_text(text)
-        return read_stack(tmp_path, "live/dev/app", is_alone=is_alone)
+        return read_stack(tmp_path, "live/dev/app", is_standalone=is_standalone)
 
     return read
 
@@ -117,7 +117,7 @@ def test_a_config_that_cannot_be_parsed_may_read_anything(read: Read) -> None:
 
 
 def test_an_approval_covers_the_upstreams_that_terragrunt_evaluates(read: Read) -> None:
-    stack = read('dependency "vpc" { config_path = "../vpc" }', is_alone=False)
+    stack = read('dependency "vpc" { config_path = "../vpc" }', is_standalone=False)
 
     assert stack.files.keys() == {UNIT, "live/dev/vpc/terragrunt.hcl", "modules/vpc/main.tf"}
 

@@ -96,7 +96,7 @@ class RepositoryStackFinder:
         names, variants = self.folders.read_names(folder), self._list_variants(folder, revision)
         stacks = []
         for variant in variants:
-            variant_names = _name_variant(names, variant, is_alone=len(variants) == 1)
+            variant_names = _name_variant(names, variant, is_only_variant=len(variants) == 1)
             stacks.append(FoundStack(folder, variant_names, _compare_stages(names, variant)))
         return stacks
 
@@ -242,9 +242,9 @@ def _omit_missing_files(variant: StackVariant, files: RepositoryFiles) -> StackV
     return replace(variant, var_files=(), backend_files=()).add_question(question, ())
 
 
-def _name_variant(names: PathNames, variant: StackVariant, *, is_alone: bool) -> PathNames:
+def _name_variant(names: PathNames, variant: StackVariant, *, is_only_variant: bool) -> PathNames:
     """A variant's name is its environment, or its resource if the folder has an environment."""
-    needs_name = bool(variant.workspace) or not is_alone
+    needs_name = bool(variant.workspace) or not is_only_variant
     if not names.environment:
         is_environment = needs_name or is_stage(variant.name)
         return replace(names, environment=variant.name if is_environment else "")

@@ -65,8 +65,10 @@ class _Definition:
         """Yield the paths of any target, without evaluating selectors."""
         inventory = self.inventory
         # If there are other deployments, it's unknown which resources belong to this one.
-        is_alone = len(inventory.deployments) == 1
-        places = product(inventory.environments, inventory.resources) if is_alone else [None]
+        is_only_deployment = len(inventory.deployments) == 1
+        places = (
+            product(inventory.environments, inventory.resources) if is_only_deployment else [None]
+        )
         for agent, place in product(inventory.agents, places):
             yield find_config_paths(self.deployment, agent, place, self.files)
 

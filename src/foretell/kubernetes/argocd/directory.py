@@ -48,7 +48,7 @@ def read_directory(
             if _has_manifests(content, file):
                 documents.append(reader.read_document(path))
         except AmbiguousYaml as error:
-            reader.skip_file(RenderProblem.from_error(error), path, content, is_alone=True)
+            reader.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
     return documents, programs
 
 
@@ -83,7 +83,7 @@ def _has_manifests(content: bytes, file: str) -> bool:
             raise NotRenderable(
                 f"{error.message}. Argo CD may still find objects in it: correct the file, or add "
                 "it to directory.exclude",
-                Reason.ODD_YAML,
+                Reason.MALFORMED_YAML,
             ) from None
         return False
     has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]

@@ -326,8 +326,11 @@ class RowComparer:
             return True
         # There is one exception: the base has ambiguous YAML, and the change repairs it. The new
         # objects can't be compared then, but rules still get them.
-        is_only_odd_yaml = reasons in ({Reason.ODD_YAML}, {Reason.ODD_YAML, Reason.ONE_SIDE})
-        if not is_only_odd_yaml or self.left_out.current:
+        is_only_malformed_yaml = reasons in (
+            {Reason.MALFORMED_YAML},
+            {Reason.MALFORMED_YAML, Reason.ONE_SIDE},
+        )
+        if not is_only_malformed_yaml or self.left_out.current:
             return False
         return not any(pair.after.problems for pair in row.pairs if pair.after and pair.is_affected)
 

@@ -17,8 +17,8 @@ from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.kustomization import ROOT_FOLDER, KustomizeBuild
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
-from foretell.kubernetes.sources.odd_documents import split_off_odd_documents
 from foretell.secrets.masking import Secrets
 from foretell.system.output import tail
 from foretell.system.process import Limits, run
@@ -95,7 +95,7 @@ def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
     try:
         return RenderResult(_parse_output(text, build))
     except AmbiguousYaml:
-        plain = split_off_odd_documents(text, "the output of kustomize")
+        plain = split_off_malformed_documents(text, "the output of kustomize")
         return RenderResult(
             _parse_output(plain.text, build), problems=plain.problems, values=plain.values
         )

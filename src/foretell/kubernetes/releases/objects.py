@@ -19,8 +19,8 @@ from foretell.kubernetes.helm.render import (
 )
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
-from foretell.kubernetes.sources.odd_documents import split_off_odd_documents
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, EncryptedValues, GitPath, Release
 from foretell.system.tree import safe_join
@@ -79,7 +79,7 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
         return RenderResult(_read_documents(text, source, release, chart))
     except AmbiguousYaml:
         options = release.name, release.skips_hooks, release.skips_tests, release.includes_crds
-        plain = split_off_odd_documents(text, source, options)
+        plain = split_off_malformed_documents(text, source, options)
         documents = _read_documents(plain.text, source, release, chart)
         return RenderResult(documents, problems=plain.problems, values=plain.values)
 

@@ -12,8 +12,8 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, Missin
 from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
+from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.odd_documents import add_hidden_deployers
 from foretell.kubernetes.sources.specs import FluxCheck, Folder, ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -223,14 +223,18 @@ class RepositoryReader:
             problem = RenderProblem.from_error(error)
         except InvalidRequest as error:
             problem = RenderProblem(error.message, is_error=True)
-        self.skip_file(problem, path, content, is_alone=not (problem.is_error or folder.overrides))
+        self.skip_file(
+            problem, path, content, is_standalone=not (problem.is_error or folder.overrides)
+        )
         return False
 
     def skip_file(
-        self, problem: RenderProblem, path: Path, content: bytes, *, is_alone: bool
+        self, problem: RenderProblem, path: Path, content: bytes, *, is_standalone: bool
     ) -> None:
-        """Record an unreadable file. If it `is_alone`, no other file affects it."""
-        scope = ProblemScope.FILE if is_alone and not path.is_symlink() else ProblemScope.SOURCE
+        """Record an unreadable file. If it `is_standalone`, no other file affects it."""
+        scope = (
+            ProblemScope.FILE if is_standalone and not path.is_symlink() else ProblemScope.SOURCE
+        )
         problem = replace(problem, file=self.relative_path(path), scope=scope)
         self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
         self.record_possible_inputs(path)
@@ -246,7 +250,7 @@ class RepositoryReader:
         try:
             documents = self._parse(path, content)
         except AmbiguousYaml as error:
-            self.skip_file(RenderProblem.from_error(error), path, content, is_alone=True)
+            self.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
             return False
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
         are_objects = list(map(_is_object, documents))

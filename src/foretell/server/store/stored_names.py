@@ -36,6 +36,8 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
 STORED_REASONS: Final[Mapping[Reason, str]] = {
     Reason.NOTE: "remark",
     Reason.SKIPPED_RELATED_SOURCES: "skipped-neighbors",
+    Reason.RENDERED_STANDALONE: "rendered-alone",
+    Reason.MALFORMED_YAML: "odd-yaml",
 }
 _REASONS_BY_STORED_VALUE: Final = {value: reason for reason, value in STORED_REASONS.items()}
 

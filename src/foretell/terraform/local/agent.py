@@ -171,7 +171,7 @@ class TerraformAgent(Agent):
         try:
             with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
                 if all(peer.invocation_id != context.invocation_id for peer in self._peers):
-                    return await self._plan_alone(context), None
+                    return await self._plan_standalone(context), None
                 schedule = await self._get_schedule(context)
                 name = schedule.stacks.names[context.invocation_id]
                 return await schedule.take_outcome(name), schedule.stacks.stacks[name].changed_files
@@ -183,7 +183,7 @@ class TerraformAgent(Agent):
                 return StackOutcome(diagnostics=(diagnostic,)), None
             raise
 
-    async def _plan_alone(self, context: DispatchContext) -> StackOutcome:
+    async def _plan_standalone(self, context: DispatchContext) -> StackOutcome:
         run = await self._start_run(context, UpstreamEffect())
         reads_state = not self._tools.settings.is_local and REMOTE_STATE.encode() in run.document
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())

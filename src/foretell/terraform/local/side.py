@@ -150,16 +150,16 @@ async def check_out_stack(
     config: TerraformConfig,
     tools: AgentTools,
     *,
-    is_alone: bool = False,
+    is_standalone: bool = False,
 ) -> Stack:
     """Return the stack of one side of `context`, as `read_stack` does. Raises AgentError."""
     tree = (await check_out_tree(context, side, config, tools)).root
     run, path = tools.isolation.run, config.repository.path
     environment = str(side.environment.get("name"))
     # A stack that runs keeps the files of all environments, like one that is applied by its hash.
-    values = config.list_written_variables(environment) if is_alone else None
+    values = config.list_written_variables(environment) if is_standalone else None
     stack = await run(
-        read_stack, tree, path, config.var_files, is_alone=is_alone, environment=values
+        read_stack, tree, path, config.var_files, is_standalone=is_standalone, environment=values
     )
     stack = replace(stack, inputs=config.list_written_inputs(environment))
     if not config.backend_files:

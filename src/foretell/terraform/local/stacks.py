@@ -272,7 +272,7 @@ def _read_other_stack(
     sides = []
     for tree in trees:
         with suppress(AgentRejected):
-            sides.append(read_stack(tree, folder or ".", is_alone=True))
+            sides.append(read_stack(tree, folder or ".", is_standalone=True))
     interfaces = [_read_interface(stack, StackInputs(folder)) for stack in sides]
     interface = interfaces[-1] if sides else StackInterface(outputs=frozenset())
     if sides and interface.address not in addresses:
@@ -300,7 +300,7 @@ async def _read_side(
     """Return a side's files, inputs and config. Missing secrets are unknown values."""
     prepared = await _prepare_with_available_secrets(context, side, tools)
     config = prepared.config
-    stack = await check_out_stack(context, side, config, tools, is_alone=True)
+    stack = await check_out_stack(context, side, config, tools, is_standalone=True)
     variables = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
     secret_keys = get_map(side.agent_config, "backendConfig")
     inputs = StackInputs(

@@ -12,9 +12,9 @@ from foretell.errors import AmbiguousYaml
 from foretell.text.yaml.parser import ParsedDocument
 from foretell.text.yaml.reading import LoadedDocument, decode_text, load_documents
 
-_ODD_LINE_START = re.compile(r"\n(?:%|---(?![ \t]*+(?:\n|\Z)|[ \t]++#))")
+_AMBIGUOUS_LINE_START = re.compile(r"\n(?:%|---(?![ \t]*+(?:\n|\Z)|[ \t]++#))")
 """Matches a directive, or a separator that is followed by more than a comment."""
-_ODD_CHARACTERS = "\r\x85\u2028\u2029\ufeff"
+_AMBIGUOUS_CHARACTERS = "\r\x85\u2028\u2029\ufeff"
 """Line breaks at which the deployers don't split a stream, and the byte order mark."""
 
 
@@ -63,13 +63,13 @@ def check_key_case(mapping: Mapping[str, Any], names: Collection[str], location:
 
 def _check_lines(text: str, source: str) -> None:
     lines = "\n" + text.removeprefix("\ufeff").replace("\r\n", "\n")
-    for character in _ODD_CHARACTERS:  # much faster than a regular expression
+    for character in _AMBIGUOUS_CHARACTERS:  # much faster than a regular expression
         if (position := lines.find(character)) >= 0:
             line = lines.count("\n", 0, position)
             raise AmbiguousYaml.at(
                 f"{source}, line {line}", f"the character U+{ord(character):04X}"
             )
-    if match := _ODD_LINE_START.search(lines):
+    if match := _AMBIGUOUS_LINE_START.search(lines):
         line = lines.count("\n", 0, match.end())
         construct = "a directive" if "%" in match[0] else "text after ---"
         raise AmbiguousYaml.at(f"{source}, line {line}", construct)

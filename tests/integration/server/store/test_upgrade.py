@@ -102,7 +102,7 @@ async def test_a_plan_from_before_the_renames_keeps_its_fields(
             plan = (await server.client.get(f"{fleet}/plan/{entry['id']}?diff={mode}")).json()
             assert plan["risk"] == "review"
             assert plan["headline"] == "api and web: level info → debug on api and prod"
-            assert get_diagnostic(Reason.RENDERED_ALONE, *plan["targets"])
+            assert get_diagnostic(Reason.RENDERED_STANDALONE, *plan["targets"])
 
     (web,) = (target for target in plan["targets"] if target["resourceName"] == "web")
     assert web["diff"]["resources"][0]["deployer"] == "Application/default/web"

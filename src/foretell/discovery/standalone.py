@@ -35,7 +35,7 @@ _NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
-class LoneSource:
+class StandaloneSource:
     """A source that is rendered on its own. `assumption` says why.
 
     `guess` has the names in its path. `suggestion` is set if a setting would let its deployer be
@@ -69,7 +69,7 @@ class LoneSource:
 
 
 @dataclass(frozen=True, slots=True)
-class LoneSources:
+class StandaloneSources:
     """What to render on its own.
 
     `inventories` has the content of an inventory file for each revision, and `assumptions` an
@@ -86,14 +86,14 @@ class LoneSources:
     """Whether the inventories are empty, because they would exceed the limit for targets."""
 
 
-def find_lone_sources(
+def find_standalone_sources(
     files: RepositoryFiles,
     url: str,
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
     *,
     starts_at_deployers: bool,
-) -> LoneSources:
+) -> StandaloneSources:
     """Return the outermost sources that read the files in `uses`, unless a deployer renders them.
 
     `uses` has for each file what its deployers, if any, do with it. `url` is the repository's
@@ -111,19 +111,19 @@ def find_lone_sources(
             if not (file in strays or apps.is_listed(source.guess.path)):
                 sources.append(source)
 
-    lone = collect_sources(sources, settings, aliases, has_rows=starts_at_deployers)
-    return replace(lone, unlisted=frozenset(filter(graph.is_unlisted, uses)), strays=strays)
+    standalone = collect_sources(sources, settings, aliases, has_rows=starts_at_deployers)
+    return replace(standalone, unlisted=frozenset(filter(graph.is_unlisted, uses)), strays=strays)
 
 
 def collect_sources(
-    sources: Iterable[LoneSource],
+    sources: Iterable[StandaloneSource],
     settings: DiscoveryModel,
     aliases: RepositoryAliases,
     *,
     has_rows: bool = False,
-) -> LoneSources:
+) -> StandaloneSources:
     """Return the inventories of the base and the head, with a target for each distinct source."""
-    distinct: dict[tuple[object, ...], LoneSource] = {}
+    distinct: dict[tuple[object, ...], StandaloneSource] = {}
     for source in sources:
         distinct.setdefault((source.target.revision, source.target.names), source)
 
@@ -136,7 +136,7 @@ def collect_sources(
         _describe(chosen, revision, settings, aliases.assumed, has_rows=has_rows)
         for revision in (0, 1)
     ]
-    return LoneSources(inventories, _list_assumptions(chosen), are_too_many=are_too_many)
+    return StandaloneSources(inventories, _list_assumptions(chosen), are_too_many=are_too_many)
 
 
 def find_declared_files(
@@ -160,11 +160,11 @@ def _is_stray(graph: SourceGraph, file: str) -> bool:
     if file in layout.files.revisions[-1].files or file in layout.gitops_objects:
         return False
     is_manifest = file.endswith((".yaml", ".yml")) and file not in layout.data_files
-    is_alone = graph.is_unlisted(file) or graph.find_outermost_readers(file) == {file}
-    return is_manifest and is_alone and not graph.find_deployers(file)
+    is_standalone = graph.is_unlisted(file) or graph.find_outermost_readers(file) == {file}
+    return is_manifest and is_standalone and not graph.find_deployers(file)
 
 
-def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
+def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumption]:
     assumptions = {}
     for source in sources:
         path = source.guess.path
@@ -182,7 +182,7 @@ def _list_assumptions(sources: Sequence[LoneSource]) -> dict[str, Assumption]:
 
 def _list_deployers(
     graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
-) -> Iterator[LoneSource]:
+) -> Iterator[StandaloneSource]:
     for path in sorted(graph.find_deployers(file)):
         if not matches_any(path, settings.exclude):
             yield from (_make_source(x, file, ()) for x in build_targets_at(graph, path, settings))
@@ -190,7 +190,7 @@ def _list_deployers(
 
 def _list_sources(
     graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
-) -> Iterator[LoneSource]:
+) -> Iterator[StandaloneSource]:
     rendered = {path for use in uses if not use.diagnostic for path in use.paths}
     blocked = [use for use in uses if use.diagnostic]
     named = {path for use in blocked for path in use.paths}
@@ -224,7 +224,7 @@ def _may_be_other_values(
 
 def _list_with_values_file(
     graph: SourceGraph, file: str, targets: Sequence[DiscoveredTarget]
-) -> Iterator[LoneSource]:
+) -> Iterator[StandaloneSource]:
     """Yield the chart with this file as its values, once for each revision."""
     environment = posixpath.splitext(posixpath.basename(file))[0]
     for revision, target in {target.revision: target for target in targets}.items():
@@ -258,7 +258,9 @@ def _with_values(graph: SourceGraph, target: DiscoveredTarget, use: SourceUse) -
     return replace(target, environment=name, files=tuple(x for x in use.paths if x in existing))
 
 
-def _make_source(target: DiscoveredTarget, file: str, deployers: Sequence[SourceUse]) -> LoneSource:
+def _make_source(
+    target: DiscoveredTarget, file: str, deployers: Sequence[SourceUse]
+) -> StandaloneSource:
     namespaces = {use.namespace for use in deployers if _NAMESPACE.fullmatch(use.namespace)}
     guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
 
@@ -269,7 +271,7 @@ def _make_source(target: DiscoveredTarget, file: str, deployers: Sequence[Source
     if can_be_listed:  # the path's own entry says more than a made-up list of clusters
         diagnostics = [item for item in diagnostics if item.reason is not Reason.UNKNOWN_CLUSTERS]
 
-    return LoneSource(
+    return StandaloneSource(
         guess=guess,
         application=_name_application(target, file),
         assumption=describe_assumption(target.path, deployers),
@@ -307,7 +309,7 @@ def _explain(deployers: Sequence[SourceUse]) -> str:
 
 
 def _describe(
-    sources: Sequence[LoneSource],
+    sources: Sequence[StandaloneSource],
     revision: int,
     settings: DiscoveryModel,
     assumed_aliases: Sequence[str],

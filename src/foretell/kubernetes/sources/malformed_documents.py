@@ -15,7 +15,7 @@ from foretell.text.yaml import load_documents
 
 _DEPLOYER_API = re.compile(r"argoproj\.io/|fluxcd\.")
 _DOCUMENT_START = re.compile(r"(?m)^(?=---[ \t]*+$)")
-_MAX_ODD_DOCUMENTS = 20
+_MAX_MALFORMED_DOCUMENTS = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,9 @@ class SplitStream:
     values: tuple[dict[str, Any], ...] = field(default=(), repr=False)
 
 
-def split_off_odd_documents(text: str, source: str, options: Sequence[object] = ()) -> SplitStream:
+def split_off_malformed_documents(
+    text: str, source: str, options: Sequence[object] = ()
+) -> SplitStream:
     """Return a YAML stream without the documents that aren't plain.
 
     `options` are the settings that decide whether and where a document is deployed.
@@ -45,7 +47,7 @@ def split_off_odd_documents(text: str, source: str, options: Sequence[object] = 
             _check_document(document, source, line_count)
             parts.append(document)
         except AmbiguousYaml as error:
-            if len(problems) == _MAX_ODD_DOCUMENTS:
+            if len(problems) == _MAX_MALFORMED_DOCUMENTS:
                 raise
             try:
                 loaded = [item.value for item in load_documents(document, source=source)]
@@ -54,7 +56,7 @@ def split_off_odd_documents(text: str, source: str, options: Sequence[object] = 
             values += (value for value in loaded if isinstance(value, dict))
             problem = RenderProblem(
                 error.message,
-                Reason.ODD_YAML,
+                Reason.MALFORMED_YAML,
                 scope=ProblemScope.FINGERPRINT,
                 fingerprint=digest("document", document, options),
             )
