@@ -22,7 +22,7 @@ from foretell.text.wording import pluralize
 
 
 class Coverage(StrEnum):
-    """How a report accounts for a changed file."""
+    """Whether a plan covers a changed file."""
 
     PLANNED = "planned"
     """A target reads the file."""

@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.discovery.questions import Question
 from foretell.discovery.revisions import RepositoryOrigin
-from foretell.engine.coverage.accounting import FileAccounting
+from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
@@ -104,11 +104,11 @@ class PlannedChange:
                 texts.append(question.text)
         return tuple(texts)
 
-    def account_for_files(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
+    def compute_coverage(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""
         checkouts = ComparedCheckouts(self.changes.base, self.changes.head, _name_renderer)
-        accounting = FileAccounting(reports, self.all_inputs, checkouts, self.inventory_path)
-        files = accounting.account_for(self.changes.files)
+        calculator = CoverageCalculator(reports, self.all_inputs, checkouts, self.inventory_path)
+        files = calculator.compute(self.changes.files)
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
         files = mark_blocking_files(files, self.policies, self.undeployed, self.changes.head)

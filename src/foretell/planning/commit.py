@@ -56,7 +56,7 @@ async def conclude_commit(
     reports = remove_unused_defaults(change, reports)
     if is_whole:
         reports = remove_unproven_targets(change, reports)
-    files = await planner.isolation.run(change.account_for_files, reports)
+    files = await planner.isolation.run(change.compute_coverage, reports)
 
     # 4. Render the files that are left on an assumption. Only a plan of all deployments knows
     # which those are.

@@ -1,4 +1,4 @@
-"""Describe how a report accounts for the changed files, in all output formats."""
+"""Describe the coverage of the changed files, in all output formats."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -65,7 +65,7 @@ def plan(capsys: pytest.CaptureFixture[str]) -> Any:
     return json.loads(capsys.readouterr().out)
 
 
-def test_its_files_are_discovered_planned_and_accounted_for(
+def test_its_files_are_discovered_planned_and_covered(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     Path("web.flags").write_text("beta=on")

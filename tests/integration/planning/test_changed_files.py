@@ -1,4 +1,4 @@
-"""`foretell plan --local` accounts for each changed file."""
+"""`foretell plan --local` computes the coverage of each changed file."""
 
 import json
 from pathlib import Path
@@ -42,7 +42,7 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     assert "1 changed file: 1 not deployment input" in output
 
 
-def test_each_file_is_accounted_for(capsys: pytest.CaptureFixture[str]) -> None:
+def test_each_file_has_a_coverage(capsys: pytest.CaptureFixture[str]) -> None:
     Path("web/service.yaml").write_text(SERVICE % "shop")
     Path("api/service.yaml").write_text(SERVICE % "gateway")
     Path("inventory.yaml").write_text(FILES["inventory.yaml"] + "# a comment\n")

@@ -1,4 +1,4 @@
-"""The accounting of changed files."""
+"""The coverage of changed files."""
 
 import posixpath
 from collections.abc import Mapping, Sequence
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.coverage.accounting import FileAccounting
+from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import classify_file
 from foretell.engine.store.rows import PlanInputs
@@ -79,8 +79,8 @@ def account(
     agent = AgentRef(AgentId("a"), "agent", config[0])
     plan = Scenario([make_target("prod", "eu", replace(invocation, agent=agent))]).report()
     all_inputs = [PlanInputs(deployment, inventory) for deployment in deployments]
-    accounting = FileAccounting([plan], all_inputs, files, "config")
-    (file,) = accounting.account_for([path])
+    calculator = CoverageCalculator([plan], all_inputs, files, "config")
+    (file,) = calculator.compute([path])
     return file
 
 

@@ -1,4 +1,4 @@
-"""Read the checkouts of two revisions, to account for the files that differ."""
+"""Read the checkouts of two revisions, to compute the coverage of the files that differ."""
 
 import os
 import posixpath

@@ -103,8 +103,8 @@ class _Reader:
         return not (is_guess and input_type is InputType.KUSTOMIZE)
 
 
-class FileAccounting:
-    """Accounts for changed files, given the finished plans.
+class CoverageCalculator:
+    """Computes the coverage of changed files, given the finished plans.
 
     `all_inputs` has all deployments of the repository, including those without a plan.
     `inventory_path` is the inventory's file or folder. The methods parse files of the
@@ -138,14 +138,14 @@ class FileAccounting:
             for path in changed_files or ():
                 self._readers_by_path[path].append(reader)
 
-    def account_for(self, paths: Collection[str]) -> tuple[ChangedFile, ...]:
+    def compute(self, paths: Collection[str]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed path, sorted."""
         encrypted_texts = {}
         for path in paths:
             old_text, _ = self._files.read(path)
             if ciphertext := find_ciphertext(old_text):
                 encrypted_texts[ciphertext] = old_text
-        return tuple(self._account_for_file(path, encrypted_texts) for path in sorted(paths))
+        return tuple(self._compute_for_file(path, encrypted_texts) for path in sorted(paths))
 
     def _describe_hidden_change(self, path: str, encrypted_texts: Mapping[str, str]) -> str:
         """Return a note on a change that no object shows, or "".
@@ -160,7 +160,7 @@ class FileAccounting:
         note = describe_image_automation(path, self._files)
         return note or describe_recipient_change(old_text, new_text)
 
-    def _account_for_file(self, path: str, encrypted_texts: Mapping[str, str]) -> ChangedFile:
+    def _compute_for_file(self, path: str, encrypted_texts: Mapping[str, str]) -> ChangedFile:
         input_type = classify_file(path, self._files)
         readers = [item for item in self._readers_by_path[path] if item.uses(input_type)]
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
