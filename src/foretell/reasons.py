@@ -18,7 +18,7 @@ class Reason(StrEnum):
 
     `cannot fetch a chart from charts.example.com: host not found`
 
-    Check the URL and [the login](../guides/registries.md), and plan again."""
+    Check the URL and [the credentials](../guides/registries.md), and plan again."""
     NOT_ALLOWED = "not-allowed"
     """The files are in a place that this plan isn't allowed to download from.
 

@@ -135,7 +135,7 @@ async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
         (downloads / name).write_text("" if "provider" in name else CANARY)
     (temporary / "foretell").symlink_to(sys.prefix)
     with serve() as public, serve() as private:
-        private.login = BASIC
+        private.credentials = BASIC
         files = {
             "inventory.yaml": "{}",
             **publish_chart(public, "public"),
@@ -143,17 +143,17 @@ async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
         }
         (temporary / "checkout").rmdir()
         Branches(temporary / "checkout", files, {}, {"README.md": ""})
-        logins = temporary / ".config/helm/repositories.yaml"
-        logins.parent.mkdir(parents=True)
-        logins.write_text(
+        candidates = temporary / ".config/helm/repositories.yaml"
+        candidates.parent.mkdir(parents=True)
+        candidates.write_text(
             f"repositories: [{{url: '{private.url}', username: me, password: {CANARY}}}]"
         )
-        variables = {"HOME": str(temporary), "HELM_REPOSITORY_CONFIG": str(logins)}
+        variables = {"HOME": str(temporary), "HELM_REPOSITORY_CONFIG": str(candidates)}
         variables["PATH"] = f"{real_program('helm4').parent}:{os.environ['PATH']}"
         outputs = await job.run(
             "fill", PREFIX="a-", FORETELL_DOWNLOAD_PROGRAMS="false", **variables
         )
-    assert {login for _, login in private.requests} == {""}
+    assert {credentials for _, credentials in private.requests} == {""}
     content = (temporary / "foretell.tar").read_bytes()
     assert CANARY.encode() not in content
     assert outputs == {"key": f"a-{hashlib.sha256(content).hexdigest()}"}

@@ -22,7 +22,7 @@ class Explanation(NamedTuple):
 _REVIEW = "Review its effect yourself"
 _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.NOT_FETCHED: Explanation(
-        "a chart or file can't be downloaded", "Check the URL and the login, and plan again"
+        "a chart or file can't be downloaded", "Check the URL and the credentials, and plan again"
     ),
     Reason.NOT_ALLOWED: Explanation(
         "a source isn't allowed", "Add its URL to `allowedSources`, or to `repoAliases`"

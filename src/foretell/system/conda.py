@@ -80,7 +80,9 @@ class Channel:
         """Return the URL of a file in a platform's folder, such as `osx-arm64`."""
         if "://" in self.location:
             return f"{self.location.rstrip('/')}/{platform}/{file}"
-        if not _NAME.fullmatch(self.location):  # or a mirror's login would go to the public server
+        if not _NAME.fullmatch(
+            self.location
+        ):  # or a mirror's credentials would go to the public server
             raise Unavailable(_INVALID_CHANNEL)
         # The library resolves only packages, and all files of a platform are in one folder.
         qualifiers = {"channel": self.location, "subdir": platform}
@@ -89,7 +91,7 @@ class Channel:
 
 
 def read_host(address: str) -> str:
-    """Return the server of a URL, without its login and its path. Raises Unavailable."""
+    """Return the server of a URL, without its credentials and its path. Raises Unavailable."""
     return _parse_address(address).server
 
 
@@ -101,10 +103,10 @@ def _parse_address(address: str) -> Url:
 
 
 async def download(address: str) -> bytes:
-    """Return a file of up to 512 MiB. The URL can have a login. Raises Unavailable."""
+    """Return a file of up to 512 MiB. The URL can have credentials. Raises Unavailable."""
     url = _parse_address(address)
-    login = base64.b64encode(f"{url.user}:{url.password}".encode()).decode()
-    authorization = f"Basic {login}" if url.user or url.password else ""
+    credentials = base64.b64encode(f"{url.user}:{url.password}".encode()).decode()
+    authorization = f"Basic {credentials}" if url.user or url.password else ""
     downloader = Downloader(Network(uses_proxy=True), _MAX_BYTES, authorization, timeout=_TIMEOUT)
     try:
         return await downloader.read(url)

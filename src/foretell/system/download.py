@@ -71,7 +71,7 @@ class Downloader:
                 headers["Authorization"] = self.authorization
             response = await self._send(url, headers)
             if response.status // 100 != 3 or "location" not in response.headers:
-                # Another server must not ask for a login in the name of the first one.
+                # Another server must not ask for credentials in the name of the first one.
                 return response if is_own else replace(response, headers={})
             try:
                 url = parse_url(urljoin(str(url), response.headers["location"]))

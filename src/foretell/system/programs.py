@@ -95,7 +95,7 @@ class PackageFile:
         return "://" not in self.file
 
     def locate(self, channel: "Channel") -> str:
-        """Return its URL, which can have a login. Raises Unavailable."""
+        """Return its URL, which can have credentials. Raises Unavailable."""
         return channel.locate(self.platform, self.file) if self.is_in_channel else self.file
 
 

@@ -198,8 +198,8 @@ async def test_a_conda_package_is_found_in_a_compressed_index(mirror: Mirror) ->
     record = {"name": "kustomize", "version": "1.2.3", "sha256": checksum}
     mirror.index = zstd.compress(msgspec.json.encode({"packages.conda": {FILE: record}}))
     assert (await mirror.make_programs(pin=()).find(KUSTOMIZE)).read_bytes() == b"pinned"
-    login = base64.b64encode(f"user:{CANARY}".encode()).decode()
-    assert [f"Basic {login}" in head for head in mirror.heads] == [True, True]
+    credentials = base64.b64encode(f"user:{CANARY}".encode()).decode()
+    assert [f"Basic {credentials}" in head for head in mirror.heads] == [True, True]
 
 
 async def test_only_a_valid_index_is_remembered(mirror: Mirror) -> None:

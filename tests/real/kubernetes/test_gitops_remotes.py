@@ -148,7 +148,7 @@ async def test_a_chart_is_pulled_from_a_private_registry(
 ) -> None:
     url = push_chart(remote, archive)
     digest = next(path for path in remote.pages if "manifests/sha256" in path).rpartition("/")[2]
-    remote.login = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
+    remote.authorization = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
     unused = tools.settings.cache_dir / "charts/unused.tgz"
     unused.parent.mkdir(parents=True)
     unused.touch()

@@ -19,10 +19,10 @@ Answer = tuple[int, dict[str, str], bytes]
 
 
 class Server:
-    """Serves `pages` to those who send `login`. Each of the `faults` answers one request first."""
+    """Serves `pages` if `credentials` match. Each of the `faults` answers one request first."""
 
     def __init__(self, url: str) -> None:
-        self.url, self.login, self.challenge = url, "", "Basic"
+        self.url, self.credentials, self.challenge = url, "", "Basic"
         self.pages: dict[str, bytes | Answer] = {}
         self.faults: list[int] = []
         self.requests: list[tuple[str, str]] = []
@@ -31,7 +31,7 @@ class Server:
         self.requests.append((path, authorization))
         if self.faults:
             return self.faults.pop(), {}, b""
-        if self.login not in authorization:
+        if self.credentials not in authorization:
             return 401, {"WWW-Authenticate": self.challenge}, authorization.encode()
         page = self.pages.get(path) or self.pages.get(path.partition("?")[0], (404, {}, b""))
         return (200, {}, page) if isinstance(page, bytes) else page

@@ -24,7 +24,7 @@ class FakeRemote:
         self.credentials: set[str] = set()
         self.paths: list[str] = []
         self.redirects: dict[str, str] = {}
-        self.login = ""
+        self.authorization = ""
         remote = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -39,7 +39,7 @@ class FakeRemote:
                 path = self.path.partition("?")[0]
                 remote.paths.append(path)
                 page = remote.pages.get(path)
-                if remote.login not in self.headers.get("Authorization", ""):
+                if remote.authorization not in self.headers.get("Authorization", ""):
                     self.send_response(401)
                     self.send_header("WWW-Authenticate", 'Basic realm="site"')
                 elif path in remote.redirects:

@@ -136,7 +136,7 @@ class HelmClient:
 
 
 def _make_environment(folder: Path) -> Mapping[str, str]:
-    """Return variables that isolate helm from the user's plug-ins, logins and repositories."""
+    """Return variables that isolate helm from the user's plug-ins, credentials and repositories."""
     home = folder / "home"
     return {
         "HOME": str(home),

@@ -1,4 +1,4 @@
-"""Downloading charts: versions, the cache, logins and proxies."""
+"""Downloading charts: versions, the cache, credentials and proxies."""
 
 import json
 from base64 import b64encode
@@ -14,8 +14,8 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.helm.pull.credentials import list_named_sources
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
-from foretell.kubernetes.helm.pull.logins import list_named_sources
 from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.context import Source
@@ -55,7 +55,7 @@ async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = Non
 
 
 def log_in(folder: Path, server: Server) -> None:
-    server.login = BASIC
+    server.credentials = BASIC
     entry = {"name": "team", "url": f"{server.url}/", "username": "me", "password": CANARY}
     (folder / "repositories.yaml").write_text(f"repositories: [{json.dumps(entry)}]")
     (folder / "registry").mkdir()
@@ -113,11 +113,11 @@ async def test_temporary_errors_are_retried(tools, server: Server) -> None:
 
 
 @both_protocols
-async def test_the_logins_and_the_ca_of_helm_apply(
+async def test_the_credentials_and_the_ca_of_helm_apply(
     tools, certificate: Path, tmp_path: Path, monkeypatch, is_oci: bool
 ) -> None:
     with serve(certificate) as server:
-        chart, server.login = server.name_chart("1.0.0", is_oci=is_oci), BASIC
+        chart, server.credentials = server.name_chart("1.0.0", is_oci=is_oci), BASIC
         with pytest.raises(AgentRejected, match="certificate is not trusted"):
             await pull(tools, chart)
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
@@ -125,7 +125,7 @@ async def test_the_logins_and_the_ca_of_helm_apply(
             await pull(start_run(tools), chart)
         log_in(tmp_path, server)
         await pull(start_run(tools), chart)
-        server.login = "another"
+        server.credentials = "another"
         with pytest.raises(AgentRejected) as caught:
             await pull(start_run(tools), replace(chart, version="2.0.0"))
     assert BASIC[6:] not in caught.value.message
@@ -143,15 +143,18 @@ async def test_a_credential_helper_gets_a_token(
     (tmp_path / "config.json").write_text('{"credsStore": "test"}')
     await pull(tools, server.name_chart("1.0.0", is_oci=True))
     assert not (tmp_path / "asked").exists()
-    server.login, server.challenge = "Bearer short", f'Bearer realm="{other.url}/t",service="s"'
-    login = user.replace("<token>", str(UUID(int=0)))
-    other.login = b64encode(f"{login}:{CANARY}".encode()).decode()
+    server.credentials, server.challenge = (
+        "Bearer short",
+        f'Bearer realm="{other.url}/t",service="s"',
+    )
+    credentials = user.replace("<token>", str(UUID(int=0)))
+    other.credentials = b64encode(f"{credentials}:{CANARY}".encode()).decode()
     other.pages["/t"] = b'{"access_token": "short"}'
     await pull(tools, server.name_chart("2.0.0", is_oci=True))
     assert server.url.endswith((tmp_path / "asked").read_text())
 
 
-async def test_a_login_goes_only_to_its_own_server(
+async def test_a_credentials_goes_only_to_its_own_server(
     tools, server: Server, other: Server, tmp_path: Path
 ) -> None:
     log_in(tmp_path, server)
@@ -159,16 +162,16 @@ async def test_a_login_goes_only_to_its_own_server(
     await pull(tools, server.name_chart("1.0.0"))
     server.publish("2.0.0", address=f"{other.url}/")
     await pull(start_run(tools), server.name_chart("2.0.0"))
-    # The server behind a redirect asks for the registry's login.
+    # The server behind a redirect asks for the registry's credentials.
     server.pages["/v2/team/web/manifests/2.0.0"] = 302, {"Location": other.url}, b""
-    other.login, other.challenge = BASIC, f'Bearer realm="{other.url}/t"'
+    other.credentials, other.challenge = BASIC, f'Bearer realm="{other.url}/t"'
     with pytest.raises(AgentRejected, match="401"):
         await pull(tools, server.name_chart("2.0.0", is_oci=True))
     assert other.requests == [("/1.0.0", ""), ("/2.0.0", ""), ("/", "")]
 
 
 @both_protocols
-async def test_in_a_pipeline_a_login_serves_only_what_the_base_names(
+async def test_in_a_pipeline_a_credentials_serves_only_what_the_base_names(
     tools, server: Server, tmp_path: Path, is_oci: bool
 ) -> None:
     log_in(tmp_path, server)
@@ -178,9 +181,9 @@ async def test_in_a_pipeline_a_login_serves_only_what_the_base_names(
     server.requests.clear()
     (base / "README.md").write_text(str(chart.url))
     (base / "a.yaml").write_text(f"[{chart.url}-2, {{image: {chart.url.server}/team/web}}]")
-    with pytest.raises(AgentRejected, match="a login serves only what that branch names"):
+    with pytest.raises(AgentRejected, match="credentials serve only what that branch names"):
         await pull(start_run(tools, trusted=False, in_pipeline=True), chart, base)
-    assert {login for _, login in server.requests} == {""}
+    assert {credentials for _, credentials in server.requests} == {""}
     (base / "a.yaml").write_text(f"repoURL: {f'{chart.url.server}/team' if is_oci else chart.url}")
     await pull(start_run(tools, trusted=False, in_pipeline=True), replace(chart, version="2"), base)
 

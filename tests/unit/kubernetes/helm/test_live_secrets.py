@@ -13,8 +13,8 @@ SECRET = "{kind: Secret, metadata: {name: web}, stringData: {user: postgres}}"
 @pytest.mark.parametrize("rendered", ["", CONFIG_MAP % "overridden"])
 def test_a_secret_stays_hidden_if_the_chart_no_longer_uses_it(secret: str, rendered: str) -> None:
     placeholders = {"PLACEHOLDER": MaskedSecret(secret, "")}
-    live = mask_live_secrets(CONFIG_MAP % f"login {secret}", rendered, placeholders)
-    assert "a: login PLACEHOLDER" in live
+    live = mask_live_secrets(CONFIG_MAP % f"credentials {secret}", rendered, placeholders)
+    assert "a: credentials PLACEHOLDER" in live
 
 
 def test_a_word_that_both_sides_have_is_not_mistaken_for_the_secret() -> None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from urllib.parse import urlencode
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.kubernetes.helm.pull.logins import DOCKER_HUB, Login
+from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, Credentials
 from foretell.system.download import Downloader
 from foretell.system.http import Response
 from foretell.text.nested import find_strings, get_field, get_maps
@@ -29,24 +29,30 @@ _MAX_JSON_BYTES = 4 * 1024**2
 
 
 class AccessDenied(AgentRejected):
-    """A server wants a login, or refuses the one that it got."""
+    """A server wants credentials, or refuses those that it got."""
 
 
 class OciRepository:
-    """One repository of a registry. `find_login` is called only if the registry asks for one.
+    """One repository of a registry. It looks up credentials only if the registry requires them.
 
     The methods raise AgentUnavailable if a retry may help, and else AgentRejected.
     """
 
     def __init__(
-        self, url: Url, downloader: Downloader, find_login: Callable[[], Awaitable[Login | None]]
+        self,
+        url: Url,
+        downloader: Downloader,
+        find_stored_credentials: Callable[[], Awaitable[Credentials | None]],
     ) -> None:
         if not _NAME.fullmatch(url.path):
             raise AgentRejected("expected a URL such as oci://HOST/PATH")
         host = DOCKER_HUB[0] if url.host in DOCKER_HUB else url.host
         self._url = Url("https", host, f"/v2{url.path}", url.port)
         self._scope = f"repository:{url.path[1:]}:pull"
-        self._max_layer_bytes, self._find_login = downloader.max_bytes, find_login
+        self._max_layer_bytes, self._find_credentials = (
+            downloader.max_bytes,
+            find_stored_credentials,
+        )
         self._downloader = replace(downloader, max_bytes=_MAX_JSON_BYTES)
 
     async def list_tags(self) -> list[str]:
@@ -100,16 +106,16 @@ class OciRepository:
 
     async def _authorize(self, challenge: str) -> str:
         """Return the header that answers the registry's challenge."""
-        login = await self._find_login() or Login()
+        credentials = await self._find_credentials() or Credentials()
         if not challenge.lower().startswith("bearer "):
-            return login.authorization
+            return credentials.authorization
         fields = dict(re.findall(r'(\w{1,20})="([^"]*+)"', challenge))
         realm = fields.get("realm", "")
         if not is_secure_url(realm):
             raise AgentRejected("the registry's server for tokens has no https URL")
         query = {"service": fields.get("service", ""), "scope": self._scope}
         url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
-        downloader = replace(self._downloader, authorization=login.authorization)
+        downloader = replace(self._downloader, authorization=credentials.authorization)
         answer = _parse(await downloader.request(url))
         token = str(get_field(answer, "token") or get_field(answer, "access_token") or "")
         return f"Bearer {token}" if re.fullmatch(r"[!-~]+", token) else ""

@@ -23,13 +23,13 @@ from foretell.errors import (
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.helm.chart import CACHE_TTL, MAX_CHART_BYTES, prune_charts
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
-from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
-from foretell.kubernetes.helm.pull.logins import (
-    Login,
-    find_registry_login,
-    find_repository_login,
+from foretell.kubernetes.helm.pull.credentials import (
+    Credentials,
+    find_registry_credentials,
+    find_repository_credentials,
     list_named_sources,
 )
+from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
 from foretell.kubernetes.helm.pull.oci import (
     DIGEST,
     TAG,
@@ -68,22 +68,22 @@ async def pull_chart(
 ) -> PulledChart:
     """Return the archive in the cache. A range is resolved once in a run, or in a server's plan.
 
-    Unless the files are trusted, this machine's logins serve only a repository that `is_listed` in
-    the inventory, or that the revision `base` names.
+    Unless the files are trusted, this machine's credentials serve only a repository that
+    `is_listed` in the inventory, or that the revision `base` names.
 
     Raises VersionNotFound if the server proves that there is no such version, AgentUnavailable if a
     retry may help, and else AgentRejected.
     """
-    uses_logins = tools.settings.trusted or is_listed
-    if base and not uses_logins:
+    uses_credentials = tools.settings.trusted or is_listed
+    if base and not uses_credentials:
         root = await sources.check_out_source(base)
         named = await tools.downloads.get_or_create(
             f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
         )
         url = str(reference.url).rstrip("/")
-        uses_logins = url in named or (not reference.chart and url.rpartition("/")[0] in named)
+        uses_credentials = url in named or (not reference.chart and url.rpartition("/")[0] in named)
     downloader = Downloader(Network.from_settings(tools.settings), MAX_CHART_BYTES)
-    return await _Puller(tools, downloader, reference, plan_id, uses_logins).pull()
+    return await _Puller(tools, downloader, reference, plan_id, uses_credentials).pull()
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,14 +92,14 @@ class _Puller:
     downloader: Downloader
     reference: ChartReference
     plan_id: str
-    uses_logins: bool
+    uses_credentials: bool
 
     async def pull(self) -> PulledChart:
         prefix = f"cannot pull chart {self.reference.name}"
         try:
             return await self._run_once(self._make_key(self.reference.version), self._pull)
         except AccessDenied as error:
-            raise AgentRejected(f"{prefix}: {error}. {self._advise_login()}") from None
+            raise AgentRejected(f"{prefix}: {error}. {self._advise_credentials()}") from None
         except (AgentRejected, AgentUnavailable) as error:
             raise type(error)(f"{prefix}: {error}") from error
 
@@ -123,17 +123,21 @@ class _Puller:
 
     async def _find_in_repository(self, version: str) -> _Found:
         url = self.reference.url
-        login = await self._find_login() or Login()
-        downloader = replace(self.downloader, authorization=login.authorization, tls=login.tls)
+        credentials = await self._find_credentials() or Credentials()
+        downloader = replace(
+            self.downloader, authorization=credentials.authorization, tls=credentials.tls
+        )
 
         async def read_index() -> bytes:
             return read_body(await downloader.request(url.add_path("index.yaml")))
 
         async def read_entries() -> dict[str, IndexEntry]:
-            index = await self._run_once(digest("index", str(url), login.authorization), read_index)
+            index = await self._run_once(
+                digest("index", str(url), credentials.authorization), read_index
+            )
             return await self.tools.isolation.run(read_versions, index, self.reference.chart)
 
-        key = digest("entries", str(url), login.authorization, self.reference.chart)
+        key = digest("entries", str(url), credentials.authorization, self.reference.chart)
         entries = await self._run_once(key, read_entries)
         resolved = await self.tools.isolation.run(_choose_version, list(entries), version)
         entry = entries[resolved]
@@ -152,7 +156,7 @@ class _Puller:
 
     async def _find_in_registry(self, version: str) -> _Found:
         url, choice = self.reference.url, self.reference.choice
-        repository = OciRepository(url, self.downloader, self._find_login)
+        repository = OciRepository(url, self.downloader, self._find_credentials)
         is_literal = choice.is_tag or not is_range(version or "*")
         tag = version if choice.is_tag else version.replace("+", "_")  # a tag can't have a `+`
         if is_literal and not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
@@ -187,24 +191,26 @@ class _Puller:
             raise result
         return result
 
-    # Logins
+    # Credentials
 
-    async def _find_login(self) -> Login | None:
+    async def _find_credentials(self) -> Credentials | None:
         url = self.reference.url
         if url.user or url.password:
-            return Login(url.user, url.password)
-        if not self.uses_logins:
+            return Credentials(url.user, url.password)
+        if not self.uses_credentials:
             return None
         if self.reference.chart:
-            return await asyncio.to_thread(find_repository_login, url)
-        return await self._run_once(f"login {url.server}", partial(find_registry_login, url.server))
+            return await asyncio.to_thread(find_repository_credentials, url)
+        return await self._run_once(
+            f"credentials {url.server}", partial(find_registry_credentials, url.server)
+        )
 
-    def _advise_login(self) -> str:
+    def _advise_credentials(self) -> str:
         url = self.reference.url
-        if not self.uses_logins:
+        if not self.uses_credentials:
             return (
-                "If it's private, add its repository to allowedSources in the target branch: a "
-                "login serves only what that branch names"
+                "If it's private, add its repository to allowedSources in the target branch: "
+                "credentials serve only what that branch names"
             )
         command = f"repo add NAME {url}" if self.reference.chart else f"registry login {url.server}"
         return f"Check the URL, or log in with `helm {command} --username USER`"
@@ -218,7 +224,7 @@ class _Puller:
     def _make_key(self, version: str) -> str:
         """Return a key that differs with the access, so that nobody gets what another may pull."""
         url = self.reference.url
-        access = url.user, url.password, self.uses_logins
+        access = url.user, url.password, self.uses_credentials
         source = str(url), self.reference.chart, repr(self.reference.choice)
         return digest("chart", source, version, access).partition(":")[2]
 

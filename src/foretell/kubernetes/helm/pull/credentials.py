@@ -1,4 +1,4 @@
-"""Find the logins that helm has on this machine.
+"""Find the credentials that helm has on this machine.
 
 Sources: Helm's docs, "Helm" (environment variables), and Docker's docs, "docker login".
 """
@@ -41,7 +41,7 @@ _CI_FILE = re.compile(r"(?:^|/)\.(?:git(?:hub|lab|ea)|forgejo|circleci|buildkite
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class Credentials:
     """What a server needs to let Foretell in."""
 
     user: str = field(default="", repr=False)
@@ -55,7 +55,7 @@ class Login:
         return f"Basic {encoded}" if self.user or self.password else ""
 
 
-def find_repository_login(url: Url) -> Login | None:
+def find_repository_credentials(url: Url) -> Credentials | None:
     """Return what `helm repo add` has saved for a chart repository."""
     path = _locate("HELM_REPOSITORY_CONFIG", "repositories.yaml")
     for entry in get_maps(_read_config(path), "repositories"):
@@ -68,19 +68,19 @@ def find_repository_login(url: Url) -> Login | None:
                 )
                 is_insecure = entry.get("insecure_skip_tls_verify") is True
                 tls = TlsFiles(files[0], files[1], files[2], is_insecure)
-                return Login(user or saved.user, password or saved.password, tls=tls)
+                return Credentials(user or saved.user, password or saved.password, tls=tls)
     return None
 
 
-async def find_registry_login(server: str) -> Login | None:
-    """Return the login of `helm registry login`, or else of Docker. May run a credential helper."""
+async def find_registry_credentials(server: str) -> Credentials | None:
+    """Return the credentials of `helm registry login`, or else of Docker. May run a helper."""
     docker = Path(os.getenv("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     names = (_DOCKER_HUB_KEY, *DOCKER_HUB) if server in DOCKER_HUB else (server,)
     for path in (_locate("HELM_REGISTRY_CONFIG", "registry/config.json"), docker):
         config = _read_config(path)
         helper = get_map(config, "credHelpers").get(names[0]) or config.get("credsStore")
-        if helper and (login := await _ask_helper(str(helper), names[0])):
-            return login
+        if helper and (credentials := await _ask_helper(str(helper), names[0])):
+            return credentials
         for key in get_map(config, "auths"):
             entry = get_map(config, "auths", key)
             if key.rpartition("://")[2].partition("/")[0] in names and entry:
@@ -121,25 +121,27 @@ def _read_config(path: Path) -> dict[str, Any]:
     except OSError:
         return {}
     except (ValueError, InvalidRequest):  # their messages could quote a password
-        raise AgentRejected(f"cannot read the logins in {path}: correct or delete it") from None
+        raise AgentRejected(
+            f"cannot read the credentials in {path}: correct or delete it"
+        ) from None
 
 
-def _read_entry(entry: dict[str, Any], path: Path) -> Login:
+def _read_entry(entry: dict[str, Any], path: Path) -> Credentials:
     try:
         user, _, password = base64.b64decode(str(entry.get("auth", ""))).decode().partition(":")
     except ValueError:
-        raise AgentRejected(f"a login in {path} isn't base64: log in again") from None
+        raise AgentRejected(f"the credentials in {path} aren't base64: log in again") from None
     password = password or str(entry.get("password") or entry.get("identitytoken") or "")
-    return Login(user or str(entry.get("username", "")), password)
+    return Credentials(user or str(entry.get("username", "")), password)
 
 
-async def _ask_helper(helper: str, server: str) -> Login | None:
-    """Return None if the helper has no login, or fails: the chart may be public."""
+async def _ask_helper(helper: str, server: str) -> Credentials | None:
+    """Return None if the helper has no credentials, or fails: the chart may be public."""
     with suppress(ProcessError, ValueError, KeyError, TypeError):
         argv = [f"docker-credential-{helper}", "get"]
         completed = await run(argv, limits=_HELPER_LIMITS, env=os.environ, stdin=server.encode())
         answer = json.loads(completed.stdout)
         user, secret = str(answer["Username"]), str(answer["Secret"])
         if secret:
-            return Login(_TOKEN_USER if user == "<token>" else user, secret)
+            return Credentials(_TOKEN_USER if user == "<token>" else user, secret)
     return None
