@@ -125,7 +125,7 @@ async def _render_target(runner: PlanRunner, context: DispatchContext) -> list[_
     except ForetellError as error:
         done = Done((), failure=error.message)
     assert isinstance(done, Done)
-    return [_Render(names, done), *(_Render((*names, x), y) for x, y in done.parts.items())]
+    return [_Render(names, done), *(_Render((*names, x), y) for x, y in done.applications.items())]
 
 
 def _name_target(context: DispatchContext) -> tuple[str, ...]:

@@ -43,9 +43,12 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
         return response
 
     if assumption.kind is not AssumptionKind.NO_DEPLOYER:
-        parts = {name: _assume(part, assumption, context) for name, part in done.parts.items()}
-        return replace(_assume(done, assumption, context), parts=parts)
-    # Discovery has chosen this target, and its parts have real deployers.
+        applications = {
+            name: _assume(application, assumption, context)
+            for name, application in done.applications.items()
+        }
+        return replace(_assume(done, assumption, context), applications=applications)
+    # Discovery has chosen this target, and its applications have real deployers.
     if done.failure:
         needs_diagnostic = not context.has_mandatory_rules  # otherwise, the error stays an error
     else:

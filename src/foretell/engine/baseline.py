@@ -46,14 +46,17 @@ async def _ask_forge(forge: Forge, head: CommitRef, name: str) -> TargetBranch |
 
 
 def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
-    """Return an outcome and its parts with their baseline, and with notes on foreign changes."""
+    """Add the baseline, and notes on foreign changes, to an outcome and its applications."""
     compared = done.compared
     if compared.baseline is None:
         baseline, version = _choose_baseline(compared, context, agent)
         compared = replace(compared, baseline=baseline, version=version)
     notes = _explain_foreign_changes(compared, context)
-    parts = {name: _add_to_outcome(part, compared, notes) for name, part in done.parts.items()}
-    return replace(_add_to_outcome(done, compared, notes), parts=parts)
+    applications = {
+        name: _add_to_outcome(application, compared, notes)
+        for name, application in done.applications.items()
+    }
+    return replace(_add_to_outcome(done, compared, notes), applications=applications)
 
 
 def _choose_baseline(

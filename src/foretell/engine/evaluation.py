@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from foretell.engine.applications import list_applications
 from foretell.engine.assumptions import apply_assumption
-from foretell.engine.parts import list_parts
-from foretell.engine.store.rows import FinalStatus, PlannedPart
+from foretell.engine.store.rows import FinalStatus, PlannedApplication
 from foretell.engine.validate import PolicyGate
 from foretell.model.context import DispatchContext
 from foretell.model.finding import Amendment, sort_findings
@@ -17,11 +17,11 @@ from foretell.model.verdict import Verdict, evaluate_findings
 
 @dataclass(frozen=True, slots=True)
 class Evaluation:
-    """A response as it's saved, its verdicts, and its parts with theirs."""
+    """A response as it's saved, its verdicts, and its applications with theirs."""
 
     response: Done | FinalStatus
     verdicts: tuple[Verdict, ...]
-    parts: Sequence[PlannedPart] = ()
+    applications: Sequence[PlannedApplication] = ()
 
 
 async def evaluate_response(
@@ -35,32 +35,38 @@ async def evaluate_response(
     if isinstance(response, Done):
         response = _add_names(response, context)
         context = replace(context, observed_version=response.observed_version)
-    parts = list_parts(context, response) if isinstance(response, Done) else []
+    applications = list_applications(context, response) if isinstance(response, Done) else []
 
     rule_verdicts: tuple[Verdict, ...] = ()
     if policies:
         assert gate is not None, "plans with policies need a rule engine"
-        rule_verdicts, parts = await gate.evaluate_outcome(policies, context, response, parts)
+        rule_verdicts, applications = await gate.evaluate_outcome(
+            policies, context, response, applications
+        )
     if isinstance(response, FinalStatus):
         return Evaluation(response, rule_verdicts)
 
     # The findings come second, so that a revert doesn't get past a rule that reads them.
-    evaluated_parts = []
-    for part in parts:
-        done = _amend_findings(part.done, part.resource.identifier, context.amendments)
-        verdicts = (*evaluate_findings(done.results, done.diagnostics), *part.verdicts)
-        evaluated_parts.append(replace(part, done=done, verdicts=verdicts))
+    evaluated_applications = []
+    for application in applications:
+        done = _amend_findings(
+            application.done, application.resource.identifier, context.amendments
+        )
+        verdicts = (*evaluate_findings(done.results, done.diagnostics), *application.verdicts)
+        evaluated_applications.append(replace(application, done=done, verdicts=verdicts))
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
     verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
-    return Evaluation(done, verdicts, evaluated_parts)
+    return Evaluation(done, verdicts, evaluated_applications)
 
 
 def _add_names(done: Done, context: DispatchContext) -> Done:
     names = TargetNames.from_metadata(context.side.resource.get("metadata", {}))
     if names is None:
         return done
-    parts = {name: replace(part, names=names) for name, part in done.parts.items()}
-    return replace(done, names=names, parts=parts)
+    applications = {
+        name: replace(application, names=names) for name, application in done.applications.items()
+    }
+    return replace(done, names=names, applications=applications)
 
 
 def _amend_findings(done: Done, identifier: str, amendments: Sequence[Amendment]) -> Done:

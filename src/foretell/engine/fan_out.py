@@ -40,7 +40,7 @@ _SLACK_PER_JOB = timedelta(seconds=10)
 MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
 MAX_REPOSITORY_TARGETS = 10_000
-"""How many targets a repository's own inventory can have, without their parts."""
+"""How many targets a repository's own inventory can have, without their applications."""
 MAX_REPOSITORY_AGENT_CHECKS = 100_000
 """The limit for its deployments times its job agents, which the worker's own process checks."""
 

@@ -17,8 +17,8 @@ from foretell.engine.invoke import Requeue, abandon_invocation, run_attempt
 from foretell.engine.store.rows import (
     FinalStatus,
     PlanInputs,
+    PlannedApplication,
     PlannedInvocation,
-    PlannedPart,
     PlannedTarget,
 )
 from foretell.engine.submit import Submission, make_plan
@@ -187,10 +187,10 @@ class PlanRunner:
 
 @dataclass(frozen=True, slots=True)
 class _FinishedInvocation:
-    """The final state of an invocation, and of each of its parts."""
+    """The final state of an invocation, and of each of its applications."""
 
     state: InvocationState
-    parts: Sequence[tuple[PlannedPart, InvocationState]] = ()
+    applications: Sequence[tuple[PlannedApplication, InvocationState]] = ()
 
 
 class _PlanRun:
@@ -268,7 +268,7 @@ class _PlanRun:
     async def _finish(
         self, invocation: Invocation, response: Done | FinalStatus
     ) -> _FinishedInvocation:
-        """Evaluate the response and its parts, and keep their results."""
+        """Evaluate the response and its applications, and keep their results."""
         runner = self._runner
         gate = None
         if runner.validator:
@@ -278,15 +278,15 @@ class _PlanRun:
         if isinstance(evaluation.response, FinalStatus):
             state = _make_state(invocation.id, invocation.context.agent, evaluation.response)
             return _FinishedInvocation(replace(state, verdicts=evaluation.verdicts))
-        part_states = []
-        for part in evaluation.parts:
-            target_id = part.make_target_id(invocation.target_id)
+        application_states = []
+        for application in evaluation.applications:
+            target_id = application.make_target_id(invocation.target_id)
             own = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
-            state = self._record_outcome(own, part.done, part.verdicts)
-            # Drop the part's results, because they have real values.
-            part_states.append((replace(part, done=Done(())), state))
+            state = self._record_outcome(own, application.done, application.verdicts)
+            # Drop the application's results, because they have real values.
+            application_states.append((replace(application, done=Done(())), state))
         state = self._record_outcome(invocation, evaluation.response, evaluation.verdicts)
-        return _FinishedInvocation(state, part_states)
+        return _FinishedInvocation(state, application_states)
 
     def _record_outcome(
         self, invocation: Invocation, done: Done, verdicts: tuple[Verdict, ...]
@@ -327,7 +327,7 @@ def _make_state(id: InvocationId, agent: AgentRef, final: FinalStatus) -> Invoca
 def _make_target_states(
     planned_target: PlannedTarget, invocations: Sequence[_FinishedInvocation]
 ) -> Iterator[TargetState]:
-    """Yield the state of the target, and of each part that its agents returned."""
+    """Yield the state of the target, and of each application that its agents returned."""
     environment, resource = planned_target.target.environment, planned_target.target.resource
     parent = TargetState(
         id=planned_target.id,
@@ -341,17 +341,19 @@ def _make_target_states(
         is_base_config=planned_target.is_base_config,
     )
     yield parent
-    parts: dict[TargetId, TargetState] = {}
-    for part, state in (pair for invocation in invocations for pair in invocation.parts):
-        id = part.make_target_id(parent.id)
-        parts[id] = replace(
+    applications: dict[TargetId, TargetState] = {}
+    for application, state in (
+        pair for invocation in invocations for pair in invocation.applications
+    ):
+        id = application.make_target_id(parent.id)
+        applications[id] = replace(
             parent,
             id=id,
-            resource_id=part.resource.id,
-            resource_name=part.resource.name,
-            resource_identifier=part.resource.identifier,
-            invocations=(*parts[id].invocations, state) if id in parts else (state,),
+            resource_id=application.resource.id,
+            resource_name=application.resource.name,
+            resource_identifier=application.resource.identifier,
+            invocations=(*applications[id].invocations, state) if id in applications else (state,),
             parent_id=parent.id,
-            cluster=part.cluster,
+            cluster=application.cluster,
         )
-    yield from parts.values()
+    yield from applications.values()

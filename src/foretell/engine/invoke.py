@@ -90,7 +90,9 @@ async def _save_evaluation(
     if isinstance(evaluation.response, Done):
         if not await tx.save_done(invocation.id, evaluation.response, evaluation.verdicts, now):
             return False
-        await tx.insert_parts(invocation.target_id, invocation.id, evaluation.parts, now)
+        await tx.insert_applications(
+            invocation.target_id, invocation.id, evaluation.applications, now
+        )
     else:
         if not await tx.save_final_status(invocation.id, evaluation.response, now):
             return False
@@ -185,7 +187,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
         case Unsupported():
             return FinalStatus(Status.UNSUPPORTED, "", outcome.message)
         case Done():
-            for done in (outcome, *outcome.parts.values()):
+            for done in (outcome, *outcome.applications.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
                     return FinalStatus(Status.ERRORED, "rejected", problem)
             return add_baseline(outcome, context, agent)

@@ -10,10 +10,10 @@ from datetime import datetime, timedelta
 from itertools import starmap
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import FinalStatus, PlannedPart, PlannedTarget
+from foretell.engine.store.rows import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.engine.validate import select_rules
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import AgentRef, DispatchContext, PartRef
+from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, TargetId
 from foretell.model.result import Done, Status
@@ -78,11 +78,11 @@ async def reuse_results(
 
 @dataclass(frozen=True, slots=True)
 class _PreviousInvocation:
-    """An invocation of the earlier plan, and the parts that it returned."""
+    """An invocation of the earlier plan, and the applications that it returned."""
 
     target: TargetState
     state: InvocationState
-    parts: Sequence[tuple[TargetState, InvocationState]]
+    applications: Sequence[tuple[TargetState, InvocationState]]
 
     @property
     def key(self) -> tuple[str, str, str, AgentRef]:
@@ -96,7 +96,7 @@ class _PreviousInvocation:
 
     @property
     def states(self) -> list[InvocationState]:
-        return [self.state, *(state for _, state in self.parts)]
+        return [self.state, *(state for _, state in self.applications)]
 
 
 def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> bool:
@@ -119,15 +119,15 @@ def _find_reusable_invocations(
 ) -> Iterator[_PreviousInvocation]:
     """Yield the invocations whose outcome a retry can copy instead of running them again.
 
-    A retry runs all errored invocations again, and those with an errored part. With `retry_target`,
-    it does so only on targets that have the same error message as that target.
+    A retry runs all errored invocations again, and those with an errored application. With
+    `retry_target`, it does so only on targets that have the same error message as that target.
     """
     messages = {target.id: aggregate_target(target).message for target in targets}
     retried_errors = {message for id, message in messages.items() if retry_target in (None, id)}
-    parts = defaultdict(list)
+    applications = defaultdict(list)
     for target in targets:
         for state in target.invocations:
-            parts[target.parent_id, state.agent].append((target, state))
+            applications[target.parent_id, state.agent].append((target, state))
 
     def is_retried(target: TargetState, state: InvocationState) -> bool:
         has_retried_error = state.status is Status.ERRORED and messages[target.id] in retried_errors
@@ -135,9 +135,9 @@ def _find_reusable_invocations(
 
     for target in (target for target in targets if not target.parent_id):
         for state in target.invocations:
-            own_parts = parts[target.id, state.agent]
-            if not any(starmap(is_retried, [(target, state), *own_parts])):
-                yield _PreviousInvocation(target, state, own_parts)
+            own_applications = applications[target.id, state.agent]
+            if not any(starmap(is_retried, [(target, state), *own_applications])):
+                yield _PreviousInvocation(target, state, own_applications)
 
 
 async def _copy_outcome(
@@ -157,16 +157,18 @@ async def _copy_outcome(
         return await tx.save_final_status(id, final_status, now)
     if not await tx.save_done(id, await _read_outcome(tx, state), _copy_verdicts(state), now):
         return False
-    parts = [
-        PlannedPart(
-            PartRef(target.resource_id, target.resource_identifier, target.resource_name),
-            await _read_outcome(tx, part_state),
+    applications = [
+        PlannedApplication(
+            ApplicationResource(
+                target.resource_id, target.resource_identifier, target.resource_name
+            ),
+            await _read_outcome(tx, application_state),
             target.cluster,
-            _copy_verdicts(part_state),
+            _copy_verdicts(application_state),
         )
-        for target, part_state in previous.parts
+        for target, application_state in previous.applications
     ]
-    await tx.insert_parts(target_id, id, parts, now)
+    await tx.insert_applications(target_id, id, applications, now)
     return True
 
 

@@ -16,8 +16,8 @@ from foretell.engine.store.rows import PlanInputs, PlannedInvocation, PlannedTar
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.model.context import (
     AgentRef,
+    ApplicationResource,
     DispatchContext,
-    PartRef,
     Side,
     SideBuilder,
     Version,
@@ -100,10 +100,10 @@ class TargetBuilder:
         """Return the selected targets, followed by those that only the base revision has."""
         head = self._head.select_targets(self._plan.request)
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        # Don't report a part (an application in a cluster) as removed if only the base lists it.
-        # Its objects then appear in the cluster's target.
+        # Don't report an application in a cluster as removed if only the base
+        # lists it. Its objects then appear in the cluster's target.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
-        clusters = self._build_clusters_with_parts(head)
+        clusters = self._build_clusters_with_applications(head)
         others = (
             self._build_target(head.get(key), base.get(key))
             for key, target in {**head, **base}.items()
@@ -111,29 +111,33 @@ class TargetBuilder:
         )
         return (*others, *clusters.values())
 
-    def _build_clusters_with_parts(
+    def _build_clusters_with_applications(
         self, selected: Mapping[tuple[str, str], Target]
     ) -> Mapping[tuple[str, str], PlannedTarget]:
-        """Build one target for each cluster with selected parts. Its agents plan all of them.
+        """Build one target for each cluster with selected applications. Its agents plan them all.
 
-        If the cluster itself isn't selected, its first part takes its place. Returns the targets by
-        the cluster's `Target.key`. Raises InvalidRequest for an invalid part.
+        If the cluster itself isn't selected, its first application takes its place. Returns the
+        targets by the cluster's `Target.key`. Raises InvalidRequest for an invalid application.
         """
-        parts_by_parent = defaultdict(list)
+        applications_by_parent = defaultdict(list)
         for target in selected.values():
             if target.parent_key:
-                parts_by_parent[target.parent_key].append(target)
-        if not parts_by_parent:
+                applications_by_parent[target.parent_key].append(target)
+        if not applications_by_parent:
             return {}
         unfiltered_request = PlanRequest(self._plan.request.tag)
         head_targets = self._head.select_targets(unfiltered_request)
         base_targets = self._base.select_targets(unfiltered_request) if self._base else {}
         clusters = {}
-        for key, parts in parts_by_parent.items():
-            for part in parts:
-                _check_part(part, head_targets.get(key), base_targets.get(part.key))
+        for key, applications in applications_by_parent.items():
+            for application in applications:
+                _check_application(
+                    application, head_targets.get(key), base_targets.get(application.key)
+                )
             cluster = self._build_target(head_targets[key], base_targets.get(key))
-            clusters[key] = _add_parts(cluster, selected.get(key, parts[0]), parts)
+            clusters[key] = _add_applications(
+                cluster, selected.get(key, applications[0]), applications
+            )
         return clusters
 
     def _build_target(self, head: Target | None, base: Target | None) -> PlannedTarget:
@@ -338,17 +342,18 @@ def _make_merge_base_version(request: PlanRequest) -> Version:
     return Version(sha, metadata=metadata)
 
 
-def _check_part(part: Target, parent: Target | None, base: Target | None) -> None:
-    """Raise InvalidRequest unless `part`, one application of a cluster, has a valid `parent`.
+def _check_application(application: Target, parent: Target | None, base: Target | None) -> None:
+    """Raise InvalidRequest unless `application` has a valid `parent`.
 
-    `base` is the same target in the base revision. If it exists, it must be a part there too.
+    `base` is the same target in the base revision. If it exists, it must be an application there
+    too.
     """
-    subject = f"resource {part.resource.identifier!r}"
+    subject = f"resource {application.resource.identifier!r}"
     if parent is None or parent.parent_key:
         raise InvalidRequest(
-            f"{subject} is a part of {part.resource.metadata[PART_OF]!r}, but that resource either "
-            f"isn't a target of this deployment in {part.environment.name}, or is itself a part "
-            f"({PART_OF})"
+            f"{subject} is a part of {application.resource.metadata[PART_OF]!r}, but that resource "
+            f"either isn't a target of this deployment in {application.environment.name}, or is "
+            f"itself an application ({PART_OF})"
         )
     if base and not base.parent_key:
         raise InvalidRequest(
@@ -357,16 +362,21 @@ def _check_part(part: Target, parent: Target | None, base: Target | None) -> Non
         )
 
 
-def _add_parts(cluster: PlannedTarget, target: Target, parts: Sequence[Target]) -> PlannedTarget:
-    """Return a cluster's target that also plans `parts`, and that is shown as `target`.
+def _add_applications(
+    cluster: PlannedTarget, target: Target, applications: Sequence[Target]
+) -> PlannedTarget:
+    """Return a cluster's target that also plans `applications`, and that is shown as `target`.
 
-    `target` is the cluster itself, or one of the parts.
+    `target` is the cluster itself, or one of the applications.
     """
-    resources = (part.resource for part in parts if part is not target)
-    refs = tuple(PartRef(item.id, item.identifier, item.name) for item in resources)
-    part = target.resource.name if target.parent_key else ""
+    resources = (application.resource for application in applications if application is not target)
+    refs = tuple(ApplicationResource(item.id, item.identifier, item.name) for item in resources)
+    application = target.resource.name if target.parent_key else ""
     invocations = (
-        replace(invocation, context=replace(invocation.context, part=part, parts=refs))
+        replace(
+            invocation,
+            context=replace(invocation.context, application=application, applications=refs),
+        )
         if invocation.context
         else invocation
         for invocation in cluster.invocations

@@ -108,10 +108,10 @@ def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
 
     # The comparison is complete, so it omits only applications that the pull request doesn't reach.
     applications = {
-        name: exempt_if_unchanged(outcome, comparison.parts.get(name, EQUAL_INPUTS))
-        for name, outcome in response.parts.items()
+        name: exempt_if_unchanged(outcome, comparison.applications.get(name, EQUAL_INPUTS))
+        for name, outcome in response.applications.items()
     }
-    return replace(exempt_if_unchanged(response, comparison), parts=applications)
+    return replace(exempt_if_unchanged(response, comparison), applications=applications)
 
 
 def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
@@ -191,7 +191,7 @@ def _may_change(outcome: Done) -> bool:
 
 
 def _list_outcomes(done: Done) -> list[Done]:
-    return [done, *done.parts.values()]
+    return [done, *done.applications.values()]
 
 
 def _list_changed_objects(outcome: Done) -> set[str]:

@@ -8,7 +8,12 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedPart, PlannedTarget
+from foretell.engine.store.rows import (
+    FinalStatus,
+    PlannedApplication,
+    PlannedInvocation,
+    PlannedTarget,
+)
 from foretell.errors import ForetellError
 from foretell.inventory.selectors import Selectors, make_matcher
 from foretell.model.context import DispatchContext, TargetIdentity
@@ -35,7 +40,7 @@ from foretell.text.wording import shorten
 
 _ATTEMPTS = 3
 _MAX_ERROR_CHARACTERS = 1_000
-_MAX_PART_EVALUATIONS = 4
+_MAX_APPLICATION_EVALUATIONS = 4
 _WHOLE_SIDE = re.compile(r"\b(?:current|proposed)\b")
 """The keys of the policy input that have unchanged objects."""
 
@@ -61,12 +66,12 @@ class PolicyGate:
         policies: Sequence[Policy],
         context: DispatchContext,
         done: Done | FinalStatus,
-        parts: Sequence[PlannedPart],
-    ) -> tuple[tuple[Verdict, ...], list[PlannedPart]]:
-        """Return the verdicts on `done`, and its parts with theirs. Parts share their policies."""
+        applications: Sequence[PlannedApplication],
+    ) -> tuple[tuple[Verdict, ...], list[PlannedApplication]]:
+        """Return the verdicts on `done` and on each application. They share their policies."""
         if isinstance(done, FinalStatus):
             return await self._evaluate_unplanned(policies, context, done), []
-        slots = asyncio.Semaphore(_MAX_PART_EVALUATIONS)
+        slots = asyncio.Semaphore(_MAX_APPLICATION_EVALUATIONS)
 
         async def evaluate_if_needed(outcome: Done) -> tuple[Verdict, ...]:
             if not needs_validation(outcome):
@@ -74,10 +79,12 @@ class PolicyGate:
             async with slots:
                 return await self.evaluate(policies, context, outcome)
 
-        outcomes = (done, *(part.done for part in parts))
-        verdicts, *part_verdicts = await asyncio.gather(*map(evaluate_if_needed, outcomes))
-        pairs = zip(parts, part_verdicts, strict=True)
-        return verdicts, [replace(part, verdicts=verdicts) for part, verdicts in pairs]
+        outcomes = (done, *(application.done for application in applications))
+        verdicts, *application_verdicts = await asyncio.gather(*map(evaluate_if_needed, outcomes))
+        pairs = zip(applications, application_verdicts, strict=True)
+        return verdicts, [
+            replace(application, verdicts=verdicts) for application, verdicts in pairs
+        ]
 
     async def evaluate(
         self, policies: Sequence[Policy], context: DispatchContext, done: Done

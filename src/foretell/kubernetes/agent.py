@@ -416,7 +416,7 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
 
 
 def apply_diagnostics(done: Done) -> Done:
-    """Return an outcome and its parts with what their diagnostics mean.
+    """Return an outcome and its applications with what their diagnostics mean.
 
     A diagnostic can make the first result unknown, and an error that the change causes is a
     failure.
@@ -433,7 +433,9 @@ def apply_diagnostics(done: Done) -> Done:
         results=(first, *others),
         diagnostics=tuple(diagnostics),
         failure=done.failure or "; ".join(describe_diagnostics(errors)),
-        parts={name: apply_diagnostics(part) for name, part in done.parts.items()},
+        applications={
+            name: apply_diagnostics(application) for name, application in done.applications.items()
+        },
     )
 
 

@@ -173,7 +173,7 @@ class TargetIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class PartRef:
+class ApplicationResource:
     """The resource that stands for an Argo CD Application or a Flux Kustomization of a cluster."""
 
     id: ResourceId
@@ -194,13 +194,15 @@ class DispatchContext:
 
     `revisions` has the base and the head if the plan compares two revisions of a repository. An
     agent may then skip the sources that are the same in both, unless `plans_all` is set. With
-    `needs_all_objects`, an affected target or part has to include their objects, for the rules.
-    If it `has_mandatory_rules`, an agent reports each new value that they can't see as unknown.
-    The engine adds the `assumption` and the `amendments` to the outcome before it's evaluated.
+    `needs_all_objects`, an affected target or application has to include their objects, for the
+    rules. If it `has_mandatory_rules`, an agent reports each new value that they can't see as
+    unknown. The engine adds the `assumption` and the `amendments` to the outcome before it's
+    evaluated.
 
-    `parts` are the Argo CD Applications and Flux Kustomizations of a cluster that the inventory
-    lists as resources. The agent returns their outcomes in `Done.parts`. If the request selects
-    parts but not their cluster, `part` names the one that this target stands for.
+    `applications` are the Argo CD Applications and Flux Kustomizations of a cluster that the
+    inventory lists as resources. The agent returns their outcomes in `Done.applications`. If the
+    request selects applications but not their cluster, `application` names the one that this target
+    stands for.
 
     `base_identities` describe the target as the base revision does, if that differs. Policies also
     apply under these, so that new names or metadata can't take a target out of a policy.
@@ -224,8 +226,8 @@ class DispatchContext:
     amendments: tuple[Amendment, ...] = ()
     needs_all_objects: bool = False
     has_mandatory_rules: bool = False
-    part: str = ""
-    parts: tuple[PartRef, ...] = ()
+    application: str = ""
+    applications: tuple[ApplicationResource, ...] = ()
     base_identities: tuple[TargetIdentity, ...] = ()
     target_branch: TargetBranch | None = None
     observed_version: str | None = None

@@ -451,7 +451,7 @@ class Evidence:
     """The revision that the target runs according to its deployer, such as Argo CD's synced one."""
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
-    """The engine adds these for a discovered target, and gives its parts the same."""
+    """The engine adds these for a discovered target, and gives its applications the same."""
     apply_command: str = ""
     """The command that applies the target without a pull request, or "" if there is none."""
 
@@ -463,12 +463,13 @@ NO_EVIDENCE = Evidence()
 class Done(Evidence):
     """A finished agent's results, one for each kind, with the fields of `Evidence`.
 
-    `parts` has the outcomes of a cluster's applications, by name. Each becomes a target of the
-    plan, and the other fields then cover only what belongs to no part. A part has no parts.
+    `applications` has the outcomes of a cluster's applications, by name. Each becomes a target of
+    the plan, and the other fields then cover only what belongs to no application. An application
+    has no applications.
     """
 
     results: tuple[KindResult, ...]
-    parts: Mapping[str, "Done"] = field(default_factory=dict, kw_only=True)
+    applications: Mapping[str, "Done"] = field(default_factory=dict, kw_only=True)
 
     @classmethod
     def from_evidence(cls, results: tuple[KindResult, ...], evidence: Evidence) -> "Done":
@@ -477,7 +478,7 @@ class Done(Evidence):
 
     @property
     def evidence(self) -> Evidence:
-        """The outcome without its results and parts."""
+        """The outcome without its results and applications."""
         return Evidence(**_get_evidence_fields(self))
 
     @property
@@ -497,7 +498,7 @@ class Done(Evidence):
 
     @property
     def is_complete(self) -> bool:
-        """Whether rules get all changes, apart from those of the parts."""
+        """Whether rules get all changes, apart from those of the applications."""
         if any(change.can_move for change in self.remotes):
             return False  # the author may publish something else later
         if self.is_input_complete is not None:

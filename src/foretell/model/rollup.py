@@ -133,10 +133,10 @@ class InvocationState:
 class TargetState:
     """One target. `change` is "new" or "removed" if the inventory adds or drops it, else "".
 
-    For a part, `parent_id` is the target whose agent planned it. If the inventory doesn't list the
-    part, `cluster` is the identifier of that target's resource. In the plan of a whole repository,
-    `deployment` is the slug of the target's deployment. `is_base_config` marks the second plan of a
-    target, with the config that the change replaces.
+    For an application, `parent_id` is the target whose agent planned it. If the inventory doesn't
+    list the application, `cluster` is the identifier of that target's resource. In the plan of a
+    whole repository, `deployment` is the slug of the target's deployment. `is_base_config` marks
+    the second plan of a target, with the config that the change replaces.
     """
 
     id: TargetId
@@ -238,7 +238,7 @@ class TargetRollup:
 
     @property
     def names(self) -> TargetNames | None:
-        """Return what discovery calls it, or for a part, the target that has planned it."""
+        """Return what discovery calls it, or for an application, the target that has planned it."""
         return next((item.evidence.names for item in self.target.invocations), None)
 
     @property
@@ -360,8 +360,8 @@ def _add_target_overrides(target: TargetState, overrides: Sequence[PlanOverride]
 def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...]:
     """Aggregate all targets of a plan, ordered by environment and resource.
 
-    In an environment with several clusters, a part is named `CLUSTER/NAME`, unless the inventory
-    names it.
+    In an environment with several clusters, an application is named `CLUSTER/NAME`, unless the
+    inventory names it.
     """
     cluster_counts = Counter(
         (target.deployment, target.environment_name) for target in targets if not target.parent_id
@@ -380,29 +380,30 @@ def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...
 
 
 def arrange_targets(targets: Iterable[TargetRollup]) -> tuple[TargetRollup, ...]:
-    """Sort the targets of several rounds. A part whose cluster is missing stands on its own."""
+    """Sort the targets of several rounds. An application whose cluster is missing is standalone."""
     rollups = sorted(targets, key=lambda rollup: _get_sort_key(rollup.target))
     ids = {rollup.target.id for rollup in rollups}
     return tuple(
-        rollup if rollup.target.parent_id in ids else detach_part(rollup) for rollup in rollups
+        rollup if rollup.target.parent_id in ids else detach_application(rollup)
+        for rollup in rollups
     )
 
 
-def detach_part(rollup: TargetRollup) -> TargetRollup:
+def detach_application(rollup: TargetRollup) -> TargetRollup:
     """Return the target without a parent."""
     if rollup.target.parent_id is None:
         return rollup
     return replace(rollup, target=replace(rollup.target, parent_id=None))
 
 
-def group_parts(
+def group_applications(
     targets: Sequence[TargetRollup],
 ) -> list[tuple[TargetRollup, Sequence[TargetRollup]]]:
-    """Return the targets that are known since the fan-out, in order, each with its parts."""
-    parts = defaultdict(list)
+    """Return the targets that are known since the fan-out, in order, each with its applications."""
+    applications = defaultdict(list)
     for rollup in targets:
-        parts[rollup.target.parent_id].append(rollup)
-    return [(rollup, parts[rollup.target.id]) for rollup in parts[None]]
+        applications[rollup.target.parent_id].append(rollup)
+    return [(rollup, applications[rollup.target.id]) for rollup in applications[None]]
 
 
 def select_affected(targets: Iterable[TargetRollup]) -> list[TargetRollup]:

@@ -338,7 +338,8 @@ def build_selector(
         rollups = list(group)
         clause = f"environment.name == {_quote_cel(environment)}"
         selected = [rollup.target for rollup in rollups if predicate(rollup)]
-        # Selectors see only the inventory, so a part that it doesn't list is found by its cluster.
+        # Selectors see only the inventory, so an application that it doesn't list is found by its
+        # cluster.
         identifiers = dict.fromkeys(
             _quote_cel(target.cluster or target.resource_identifier) for target in selected
         )

@@ -41,7 +41,7 @@ from foretell.model.rollup import (
     ASSUMED,
     TargetRollup,
     arrange_targets,
-    detach_part,
+    detach_application,
     select_affected,
 )
 from foretell.model.summary import PlanReport, summarize
@@ -363,7 +363,9 @@ class FallbackRenderer:
         for rollup in _list_targets(self.reports):
             if _is_only_unknown_for(rollup, paths):
                 replaced.add(rollup.target.id)
-        reports[own.deployment_slug] = _with_targets(own, [*own.targets, *map(detach_part, shown)])
+        reports[own.deployment_slug] = _with_targets(
+            own, [*own.targets, *map(detach_application, shown)]
+        )
         self.reports = _remove_targets(list(reports.values()), replaced)
         self.files = tuple(_add_readers(file, shown) for file in self.files)
 

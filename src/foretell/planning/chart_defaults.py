@@ -30,12 +30,12 @@ def find_unused_defaults(
     """
     unused = set()
     for identifier, sibling_identifiers in guessed_defaults.items():
-        siblings = _select_with_parts(targets, sibling_identifiers)
+        siblings = _select_with_applications(targets, sibling_identifiers)
         if not any(_renders(sibling) for sibling in siblings if not sibling.target.parent_id):
             continue
 
         is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
-        for rollup in _select_with_parts(targets, {identifier}):
+        for rollup in _select_with_applications(targets, {identifier}):
             if _cannot_render_without_values(rollup) or (
                 is_shown_elsewhere and _only_lacks_values(rollup)
             ):
@@ -44,7 +44,7 @@ def find_unused_defaults(
     return unused | {rollup.target.id for rollup in targets if rollup.target.parent_id in unused}
 
 
-def _select_with_parts(
+def _select_with_applications(
     targets: Sequence[TargetRollup], identifiers: Set[str]
 ) -> list[TargetRollup]:
     """Return the targets with these resource identifiers, and the applications that they deploy."""

@@ -126,7 +126,7 @@ async def _plan_between(
 def _list_amendments(
     targets: Sequence[TargetRollup], replacements: Mapping[_Key, Finding]
 ) -> dict[tuple[str, str], tuple[Amendment, ...]]:
-    """Return `PlanInputs.amendments`. Those of a part go to its cluster, whose agent plans it."""
+    """Return `PlanInputs.amendments`. An application's go to its cluster, whose agent plans it."""
     targets_by_id = {rollup.target.id: rollup.target for rollup in targets}
     amendments = defaultdict[tuple[str, str], tuple[Amendment, ...]](tuple)
     for rollup in targets:

@@ -77,7 +77,7 @@ class Destinations:
         self._deployment = deployment
         self._workloads: dict[str, defaultdict[str, list[str]]] = {}
         self._resource_names = {
-            rollup.target.resource_name for rollup in targets if not _is_part(rollup)
+            rollup.target.resource_name for rollup in targets if not _is_application(rollup)
         }
         self._by_id = {rollup.target.id: rollup for rollup in targets}
         clusters = {rollup.target.id: self._find_cluster(rollup) for rollup in targets}
@@ -111,7 +111,7 @@ class Destinations:
             return rollup.names.destination or (
                 rollup.names.application if environment == ASSUMED else environment
             )
-        if _is_part(rollup):
+        if _is_application(rollup):
             return target.resource_name.rpartition("/")[0] or environment
         if target.resource_name in (deployment, target.deployment):  # as discovery names them
             return deployment if environment == "default" else environment
@@ -209,7 +209,7 @@ class Destinations:
             self._names[x.target.id] in (x.target.environment_name, DEFAULTS_DESTINATION)
             for x in targets
         ):
-            return "cluster" if any(map(_is_part, targets)) else "environment"
+            return "cluster" if any(map(_is_application, targets)) else "environment"
         return "stack" if all(map(is_stack, targets)) else "cluster"
 
     def name_application(self, rollup: TargetRollup, change: ResourceChange | None = None) -> str:
@@ -220,7 +220,7 @@ class Destinations:
         name = self._name_target(rollup)
         if change is None or not change.is_object or is_stack(rollup):
             return name
-        if rollup.names and rollup.names.is_declared and not _is_part(rollup):
+        if rollup.names and rollup.names.is_declared and not _is_application(rollup):
             return name
 
         # An Argo CD Application is often named after its cluster too, as in `dev-1-payment`.
@@ -235,14 +235,14 @@ class Destinations:
         if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
         # A part that is named after its namespace often has several releases.
-        if _is_part(rollup) and not is_collection(name) and name != change.namespace:
+        if _is_application(rollup) and not is_collection(name) and name != change.namespace:
             return name
         deployer_kind, _, deployer_name = change.deployer.partition("/")
         if change.kind in _RELEASE_KINDS:
             return change.name
         if deployer_kind in _RELEASE_KINDS:
             return deployer_name.rpartition("/")[2]
-        if _is_part(rollup) and not is_collection(name):
+        if _is_application(rollup) and not is_collection(name):
             return name
         is_chart = any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
         if is_chart or (name in change.file.split("/") and not is_collection(name)):
@@ -292,7 +292,7 @@ class Destinations:
 
     def _name_target(self, rollup: TargetRollup) -> str:
         resource, deployment = rollup.target.resource_name, self._get_deployment(rollup)
-        if _is_part(rollup):
+        if _is_application(rollup):
             return resource.rpartition("/")[2]
         return rollup.names.application if rollup.names else deployment or resource
 
@@ -312,7 +312,7 @@ def _list_changed_folders(rollup: TargetRollup) -> list[str]:
     return list(dict.fromkeys(posixpath.dirname(file).lstrip("/") for file in files))
 
 
-def _is_part(rollup: TargetRollup) -> bool:
+def _is_application(rollup: TargetRollup) -> bool:
     return bool(rollup.target.parent_id or rollup.target.cluster)
 
 

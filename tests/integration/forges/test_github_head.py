@@ -207,7 +207,7 @@ async def test_a_rerun_plans_all_deployments_again(head: HeadHarness) -> None:
 async def test_a_request_keeps_its_own_comment_and_a_check_for_each_cluster(
     head: HeadHarness,
 ) -> None:
-    head.outcomes = {"web": replace(UNCHANGED, parts={"a": BROKEN, "b": UNCHANGED})}
+    head.outcomes = {"web": replace(UNCHANGED, applications={"a": BROKEN, "b": UNCHANGED})}
     await head.process(head.pull.event("opened"))
     ref = CommitRef("acme", "shop", head.pull.sha, head.pull.number)
     await head.run_plan(PlanRequest("v2", github=ref, webhook=WebhookContext(0)))

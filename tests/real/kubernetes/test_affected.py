@@ -242,7 +242,7 @@ async def test_a_secret_of_an_unaffected_related_source_is_masked(
     files = related_source | {ROOT: flux("db") + flux("web"), "web/web.yaml": DEPLOYMENT}
     edits = {"web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY})}
     done = await planner.commit(files, edits, applicationRows=has_rows)
-    assert list_changes(done.parts.get("web", done)) == ["add ConfigMap/default/notes"]
+    assert list_changes(done.applications.get("web", done)) == ["add ConfigMap/default/notes"]
     assert_absent(CANARY, repr(done))
 
 

@@ -24,7 +24,7 @@ def list_diffs(done: Done) -> list[tuple[str, str]]:
 
 
 def list_findings(done: Done) -> set[tuple[str, Finding]]:
-    rows = {"": done, **done.parts}
+    rows = {"": done, **done.applications}
     return {(name, item) for name, row in rows.items() for item in row.results[0].findings}
 
 

@@ -27,7 +27,7 @@ def list_rows(done: Done) -> dict[str, object]:
     """Return the changes of each row, or else "error", None for unknown, or False."""
     return {
         name: "error" if row.failure else list_changes(row) or row.results[0].has_changes
-        for name, row in {"": done, **done.parts}.items()
+        for name, row in {"": done, **done.applications}.items()
     }
 
 
@@ -48,7 +48,11 @@ async def test_equal_names_are_told_apart(planner: Planner) -> None:
     flux = manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="base")
     root = application("web") + flux + flux.replace("{name: web}", "{name: web, namespace: b}")
     done = await plan(planner, WEB | {ROOT: root}, {})
-    assert set(done.parts) == {"Application/default/web", "Kustomization/default/web", "b/web"}
+    assert set(done.applications) == {
+        "Application/default/web",
+        "Kustomization/default/web",
+        "b/web",
+    }
 
 
 async def test_a_broken_or_unrenderable_application_affects_only_its_row(planner: Planner) -> None:
@@ -75,7 +79,7 @@ async def test_secrets_of_other_rows_are_masked(planner: Planner) -> None:
     copy = manifest("ConfigMap", "notes", data={"a": CANARY})
     edits = {ROOT: root + copy, "base/a.yaml": copy, "db/a.yaml": SECRET}
     done = await plan(planner, {ROOT: ""}, edits)
-    assert "add ConfigMap/shop/notes" in list_changes(done.parts["web"])
+    assert "add ConfigMap/shop/notes" in list_changes(done.applications["web"])
     assert_absent(CANARY, repr(done))
 
 
@@ -88,4 +92,4 @@ async def test_a_row_does_not_parse_the_objects_of_other_rows(
     root = "".join(application(name, path=name) for name in names)
     edits = {f"{name}/a.yaml": manifest("Secret", name, stringData={"a": CANARY}) for name in names}
     done = await plan(planner, {ROOT: ""}, {ROOT: root, **edits})
-    assert (list(done.parts), "".join(related).count(CANARY) <= len(names)) == (names, True)
+    assert (list(done.applications), "".join(related).count(CANARY) <= len(names)) == (names, True)

@@ -122,7 +122,7 @@ async def test_a_cluster_secret_of_another_source_selects_applications(planner: 
     }
     assert_unaffected(await planner.commit(files, README))
     done = await planner.commit(files, SCALED, applicationRows=True)
-    (change,) = done.parts["web-production-europe"].results[0].resources
+    (change,) = done.applications["web-production-europe"].results[0].resources
     assert "cluster https://production-europe.k8s.example.test:6443" in change.tags
     done = await planner.commit(files, {"secrets/us.yaml": cluster_secret("us")})
     assert list_changes(done) == [

@@ -67,7 +67,7 @@ def repository(**spec: Any) -> str:
 
 
 def list_rows(done: Done) -> list[Done]:
-    return [done, *done.parts.values()]
+    return [done, *done.applications.values()]
 
 
 def describe(done: Done, name: str) -> list[str]:
@@ -193,7 +193,7 @@ async def test_what_happens_to_a_claim(planner: Planner, name: str) -> None:
 async def test_a_resumed_source_has_unknown_changes(planner: Planner) -> None:
     files = {**DATA, ROOT: flux("web", "data") + repository(suspend=True)}
     edits = {ROOT: flux("web", "data") + repository()}
-    row = (await planner.commit(files, edits, applicationRows=True)).parts["web"]
+    row = (await planner.commit(files, edits, applicationRows=True)).applications["web"]
     assert row.results[0].has_changes is None
     assert "Kustomization/default/web" in join_details(row, Reason.RESUMED)
 
@@ -214,7 +214,7 @@ async def test_a_shared_object_is_in_the_row_that_changes_it(planner: Planner) -
     root = application("a", "a") + application("b", "b")
     files = {ROOT: root, "a/a.yaml": settings("slow"), "b/b.yaml": settings("slow")}
     done = await planner.commit(files, {"a/a.yaml": settings("fast")}, applicationRows=True)
-    assert [change.summary for change in done.parts["a"].results[0].resources] == [
+    assert [change.summary for change in done.applications["a"].results[0].resources] == [
         "mode slow → fast"
     ]
 

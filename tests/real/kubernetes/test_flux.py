@@ -124,7 +124,7 @@ async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> 
         "jobs/a.yaml": config_map("a"),
     }
     edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
-    rows = (await planner.commit(files, edits, applicationRows=True)).parts
+    rows = (await planner.commit(files, edits, applicationRows=True)).applications
     notes = {name: join_details(row, Reason.NOTE, preexisting=True) for name, row in rows.items()}
     assert [name for name, note in notes.items() if note] == ["apps"]
     assert '"OLD"' in notes["apps"]

@@ -191,7 +191,9 @@ async def test_each_change_and_problem_belongs_to_one_application(planner: Plann
         "missing": ([], None),
         "": (["add Application/default/new", "add ConfigMap/shop/new"], True),
     }.items():
-        done = await planner.manifests(files, edits, part=name, parts=("web", "db", "x", "missing"))
+        done = await planner.manifests(
+            files, edits, application=name, applications=("web", "db", "x", "missing")
+        )
         assert (list_changes(done), done.results[0].has_changes) == expected
         reasons = [reason for reason, _ in list_reasons(done)]
         assert reasons == ([Reason.PLUGIN] if name in ("x", "missing") else [])
@@ -202,7 +204,7 @@ async def test_a_secret_of_an_application_is_masked_in_the_root(planner: Planner
     root = flux_root()
     root += manifest("ConfigMap", "notes", data={"a": CANARY})
     edits = {ROOT: root, "apps/a.yaml": manifest("ConfigMap", "db", data={"password": CANARY})}
-    done = await planner.manifests({ROOT: ""}, edits, parts=("apps",))
+    done = await planner.manifests({ROOT: ""}, edits, applications=("apps",))
     assert list_changes(done) == ["add ConfigMap/default/notes"]
     assert_absent(CANARY, repr(done))
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.model.context import DispatchContext, PartRef, Source
+from foretell.model.context import ApplicationResource, DispatchContext, Source
 from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
@@ -112,7 +112,12 @@ class Planner:
     folder: Path
 
     def make_context(
-        self, files: Files, edits: Files, part: str = "", parts: tuple[str, ...] = (), **config: Any
+        self,
+        files: Files,
+        edits: Files,
+        application: str = "",
+        applications: tuple[str, ...] = (),
+        **config: Any,
     ) -> DispatchContext:
         sides = []
         for content in (files, {**files, **edits}):
@@ -120,8 +125,8 @@ class Planner:
             write_files(Path(root), content)
             sides.append(make_side(config, source=Source(root, "")))
         context = make_context("manifests", current=sides[0], proposed=sides[1])
-        refs = tuple(PartRef(ResourceId(name), name, name) for name in parts)
-        return replace(context, part=part, parts=refs)
+        refs = tuple(ApplicationResource(ResourceId(name), name, name) for name in applications)
+        return replace(context, application=application, applications=refs)
 
     async def kustomize(self, files: Files, edits: Files, **config: Any) -> Done:
         config = {"path": "overlays/{{ environment.name }}", **config}

@@ -240,12 +240,14 @@ def test_a_file_shows_the_most_dangerous_edit_first(capsys) -> None:
     assert "PersistentVolumeClaim <code>data</code> is deleted" in page.split("<h2")[1]
 
 
-def test_a_part_is_named_after_its_cluster() -> None:
+def test_an_application_is_named_after_its_cluster() -> None:
     eu, us = (
         replace(make_target("prod", name), resource_identifier=f"a/{name}") for name in ("eu", "us")
     )
-    part = replace(make_target("prod", "a/eu/web"), parent_id=eu.id, cluster="a/eu")
-    names = [rollup.target.resource_name for rollup in Scenario([eu, us, part]).report().targets]
+    application = replace(make_target("prod", "a/eu/web"), parent_id=eu.id, cluster="a/eu")
+    names = [
+        rollup.target.resource_name for rollup in Scenario([eu, us, application]).report().targets
+    ]
     assert names == ["eu", "eu/web", "us"]
 
 

@@ -21,7 +21,7 @@ from foretell.engine.store.rows import (
     OverriddenDenial,
     OverrideRecord,
     PlanInputs,
-    PlannedPart,
+    PlannedApplication,
     PlannedTarget,
     QueueState,
     RecordedVersion,
@@ -142,14 +142,14 @@ class PlanTx(Protocol):
     ) -> bool:
         """Save the results, without their `unmasked` values, and the verdicts."""
 
-    async def insert_parts(
+    async def insert_applications(
         self,
         target_id: TargetId,
         invocation_id: InvocationId,
-        parts: Sequence[PlannedPart],
+        applications: Sequence[PlannedApplication],
         at: datetime,
     ) -> None:
-        """Add an invocation's parts to its plan, as settled targets with results and verdicts.
+        """Add an invocation's applications to its plan, as settled targets with their verdicts.
 
         Call it only in the transaction in which `save_done` has returned True for the invocation.
         """
@@ -183,7 +183,7 @@ class PlanTx(Protocol):
     async def count_unsettled_invocations(self, plan_id: PlanId) -> int: ...
 
     async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
-        """Return the targets of the fan-out and their parts, also those that `conclude` replaced.
+        """Return the fan-out's targets and applications, also those that `conclude` replaced.
 
         Their results don't have the current and proposed content.
         """

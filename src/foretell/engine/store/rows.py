@@ -9,9 +9,9 @@ from foretell.errors import AgentRejected
 from foretell.model.commit import ChangedFile, InventorySuggestions
 from foretell.model.context import (
     AgentRef,
+    ApplicationResource,
     Deployed,
     DispatchContext,
-    PartRef,
     Source,
     TargetBranch,
     TargetIdentity,
@@ -230,16 +230,16 @@ class RepositoryRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class PlannedPart:
-    """A finished part to save as a target. `cluster` is that of `TargetState`."""
+class PlannedApplication:
+    """A finished application to save as a target. `cluster` is that of `TargetState`."""
 
-    resource: PartRef
+    resource: ApplicationResource
     done: Done
     cluster: str = ""
     verdicts: tuple[Verdict, ...] = ()
 
     def make_target_id(self, parent_id: TargetId) -> TargetId:
-        """Return the id of the part's target. All agents of the parent get the same one."""
+        """Return the id of the application's target. All agents of the parent get the same one."""
         return TargetId(derive_id(parent_id, self.resource.identifier))
 
 

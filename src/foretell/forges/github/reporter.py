@@ -44,7 +44,7 @@ from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus, make_page_path
-from foretell.model.rollup import TargetRollup, group_parts
+from foretell.model.rollup import TargetRollup, group_applications
 from foretell.model.summary import PlanReport, summarize
 from foretell.report.markdown.check import (
     CheckContent,
@@ -370,7 +370,7 @@ class _PlanWriter:
             report, has_duplicate_name=self.lease.has_duplicate_name
         )
         other_deployment_count = request.webhook.other_deployment_count or 0
-        groups = group_parts(report.targets)
+        groups = group_applications(report.targets)
         if not 0 < len(groups) <= limit or other_deployment_count >= limit:
             name = make_plan_check_name(prefix, deployment, request)
             return [(make_external_id(report, None, request), name, make_plan_check(report))]

@@ -42,7 +42,7 @@ _CLUSTER_SCOPED_KINDS = frozenset({*(kind for _, kind in CLUSTER_SCOPED), "IPAdd
 
 @dataclass(frozen=True)
 class ComparedRow:
-    """The compared objects of one target in one cluster. `name` is the part's, or "".
+    """The compared objects of one target in one cluster. `name` is the application's, or "".
 
     `releases` are the proposed ones. Without a release, it's unknown who deploys an object.
     """

@@ -8,7 +8,7 @@ Argo CD objects to further sources, and returns a pair of renders for each (`pai
 `findings.py` checks them. Start reading at `SourceAgent.diff_sides`.
 
 A *row* has the objects of one Argo CD Application or Flux Kustomization. It leaves the agent as one
-of `Done.parts`, and the engine makes each part a target of the plan.
+of `Done.applications`, and the engine makes each application a target of the plan.
 
 The walk finds the files of a source before it renders anything (`inputs.py`), so that it can skip
 most sources. Those that have changed take this way to the report:

@@ -178,7 +178,7 @@ class SourceAgent(KubernetesAgent[C]):
         compared = await self._plan(context)
 
         # A submodule is checked out as an empty directory, so equal renders prove nothing about it.
-        for outcome in (compared, *compared.parts.values()):
+        for outcome in (compared, *compared.applications.values()):
             for path in outcome.changed_files or ():
                 if is_empty_folder(base.root / path) or is_empty_folder(head.root / path):
                     return None

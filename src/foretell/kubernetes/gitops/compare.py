@@ -109,7 +109,7 @@ class RowComparer:
     diagnostics: Sequence[Diagnostic]
 
     async def compare(self) -> Done:
-        """Return the target's diff, with a part for each application that has a row."""
+        """Return the target's diff, with a diff for each application that has a row."""
         context, placeholders = self.target.context, self.target.placeholders
         mask = self._make_mask(placeholders)
         rows = self._make_rows(mask)
@@ -129,11 +129,12 @@ class RowComparer:
             diffs[row.name] = self._add_sources(diff, row, secrets)
         diffs = await self._clusters.add_findings(diffs, list(rows.values()), self.tools.isolation)
 
-        # The applications become parts. The target itself has all that belongs to none of them.
-        parts = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
-        own = diffs[context.part]
+        # Each application gets its own diff. The target itself has all that belongs to none of
+        # them.
+        applications = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
+        own = diffs[context.application]
         idle_uses = list_idle_uses(self.pairs, self.target.config, mask)
-        return replace(own, parts=parts, uses=(*own.uses, *idle_uses))
+        return replace(own, applications=applications, uses=(*own.uses, *idle_uses))
 
     @cached_property
     def _clusters(self) -> ComparedClusters:
@@ -153,7 +154,10 @@ class RowComparer:
         """Return the rows to show: those that the inventory lists, or else all."""
         context, pairs = self.target.context, self.pairs
         objects = list_objects(pairs.renders)
-        listed = {context.part, *(part.name for part in context.parts)} - {CLUSTER_ROW}
+        listed = {
+            context.application,
+            *(application.name for application in context.applications),
+        } - {CLUSTER_ROW}
         row_names: Mapping[str, str] = {}
         if listed:
             applications = list_applications(objects)
@@ -170,8 +174,8 @@ class RowComparer:
         if pairs.has_proposed:
             rules.append(self.cascade.proposed)
         rows = divide_into_rows(pairs.sides, rules, row_names, listed)
-        assign_to_rows(rows, pairs.pairs, self.diagnostics, inherit=bool(context.part))
-        if context.part:
+        assign_to_rows(rows, pairs.pairs, self.diagnostics, inherit=bool(context.application))
+        if context.application:
             del rows[CLUSTER_ROW]
         return rows
 
@@ -396,14 +400,16 @@ class RowComparer:
         variants = (*(item for item in all_objects if item in left_out), *side.variants)
         related = (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
         has_several_sources = len(self.pairs.pairs) != 1
-        is_only_a_part = has_several_sources and bool(cluster or row.name or _has_others(row))
+        is_only_an_application = has_several_sources and bool(
+            cluster or row.name or _has_others(row)
+        )
         return Manifests(
             text,
             # Reuse the same string if both are equal, so that pickle serializes it only once.
             text if second_render == text else second_render,
             name=self.target.name,
             values=side.values,
-            is_partial=is_only_a_part
+            is_partial=is_only_an_application
             or any(diagnostic.hides_objects for diagnostic in row.diagnostics),
             related=join_documents(related),
             parsed={join_documents([item]): item.value for item in (*all_objects, *side.related)},
@@ -563,13 +569,13 @@ def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
     )
 
 
-def _merge_real_values(parts: Iterable[Unmasked]) -> Unmasked:
+def _merge_real_values(applications: Iterable[Unmasked]) -> Unmasked:
     current, proposed = list[KubeObject](), list[KubeObject]()
     changes, secrets, variants = list[ChangeValues](), set[str](), list[ObjectVariant]()
-    for part in parts:
-        current += part.current
-        proposed += part.proposed
-        changes += part.changes
-        secrets |= part.secrets
-        variants += part.variants
+    for application in applications:
+        current += application.current
+        proposed += application.proposed
+        changes += application.changes
+        secrets |= application.secrets
+        variants += application.variants
     return Unmasked(current, proposed, tuple(changes), frozenset(secrets), tuple(variants))

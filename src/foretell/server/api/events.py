@@ -15,7 +15,7 @@ from fastapi import HTTPException
 
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.model.plan import Plan, PlanId, PlanStatus
-from foretell.model.rollup import TargetRollup, group_parts
+from foretell.model.rollup import TargetRollup, group_applications
 from foretell.model.summary import PlanReport
 from foretell.report.document import DiffMode, encode, make_plan_end_document, make_target_document
 from foretell.server.api.services import Services
@@ -122,15 +122,16 @@ class _Stream:
     def _make_new_events(self, report: PlanReport, *, has_ended: bool) -> list[bytes]:
         """Return the unsent events, and mark their targets as sent in `sent_bitmap`.
 
-        Parts appear while the plan runs, so they have no bit. They're sent before their cluster.
+        Applications appear while the plan runs, so they have no bit. They're sent before their
+        cluster.
         """
         events: list[bytes] = []
         if not has_ended and any(rollup.target.deployment for rollup in report.targets):
             return events  # in the plan of a whole repository, a later round can replace targets
-        for index, (target, parts) in enumerate(group_parts(report.targets)):
+        for index, (target, applications) in enumerate(group_applications(report.targets)):
             bit = 1 << index
             if target.settled and not self.sent_bitmap & bit:
-                events += map(self._format_target_event, parts)
+                events += map(self._format_target_event, applications)
                 self.sent_bitmap |= bit
                 events.append(self._format_target_event(target))
         if has_ended:

@@ -6,7 +6,12 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedPart, PlannedTarget
+from foretell.engine.store.rows import (
+    FinalStatus,
+    PlannedApplication,
+    PlannedInvocation,
+    PlannedTarget,
+)
 from foretell.errors import IllegalTransition
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
@@ -120,31 +125,33 @@ class Invocations(Session):
             await self.insert_verdicts(invocation_id, verdicts, at)
         return is_saved
 
-    async def insert_parts(
+    async def insert_applications(
         self,
         target_id: TargetId,
         invocation_id: InvocationId,
-        parts: Sequence[PlannedPart],
+        applications: Sequence[PlannedApplication],
         at: datetime,
     ) -> None:
-        if not parts:
+        if not applications:
             return
-        ids = [InvocationId(new_id()) for _ in parts]
+        ids = [InvocationId(new_id()) for _ in applications]
         await self.execute(
-            "insert_parts",
+            "insert_applications",
             {
                 "target_id": target_id,
                 "invocation_id": invocation_id,
                 "invocation_ids": ids,
-                "target_ids": [part.make_target_id(target_id) for part in parts],
-                "resource_ids": [part.resource.id for part in parts],
-                "names": [part.resource.name for part in parts],
-                "identifiers": [part.resource.identifier for part in parts],
-                "clusters": [part.cluster for part in parts],
+                "target_ids": [
+                    application.make_target_id(target_id) for application in applications
+                ],
+                "resource_ids": [application.resource.id for application in applications],
+                "names": [application.resource.name for application in applications],
+                "identifiers": [application.resource.identifier for application in applications],
+                "clusters": [application.cluster for application in applications],
             },
         )
-        for id, part in zip(ids, parts, strict=True):
-            await self.save_done(id, part.done, part.verdicts, at)
+        for id, application in zip(ids, applications, strict=True):
+            await self.save_done(id, application.done, application.verdicts, at)
 
     async def insert_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime

@@ -339,8 +339,8 @@ class Plans(Overrides):
         if omits_running_targets and row["status"] == PlanStatus.COMPUTING:
             return decode_report(row, ())
         rows = await self.fetch_rows("targets", {"plan_id": plan_id})
-        # The name of a part depends on the other targets of its round. Those of later rounds are
-        # stored with that name.
+        # The name of an application depends on the other targets of its round. Those of later
+        # rounds are stored with that name.
         first = aggregate_targets(await self._decode_round(plan_id, rows, is_first=True))
         later = map(aggregate_target, await self._decode_round(plan_id, rows, is_first=False))
         replaced = {item["target_id"] for item in rows if item["is_replaced"]}

@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec import inspect
 
 from foretell.engine.store.rows import RepositoryRecord
+from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Assumption, Diagnostic
 from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
@@ -30,6 +31,7 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     Assumption: {"suggestion": "answer"},
     RepositoryRecord: {"suggestions": "answers"},
     Finding: {"validator": "judge"},
+    DispatchContext: {"application": "part", "applications": "parts"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

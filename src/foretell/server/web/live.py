@@ -52,7 +52,7 @@ class _PageUpdater:
         """Return the events that bring the page up to date."""
         if self._is_page_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
-        # The page has no rows for parts, because they appear while the plan runs.
+        # The page has no rows for applications, because they appear while the plan runs.
         # It also has rows for targets that turn out to be unaffected, or that get replaced.
         targets = view.report.targets
         if not view.is_computing and any(

@@ -83,9 +83,9 @@ async def test_no_report_says_that_a_canceled_plan_is_computing(
         assert "Not planned" in text
 
 
-async def test_streams_include_the_parts_that_appear_while_a_plan_runs(fleet: Fleet) -> None:
+async def test_streams_include_the_applications_that_appear_while_a_plan_runs(fleet: Fleet) -> None:
     await fleet.put_clusters({"a-first": "common"})
-    fleet.outcome = replace(CHANGED, parts={"web": CHANGED})
+    fleet.outcome = replace(CHANGED, applications={"web": CHANGED})
     plan = await fleet.submit()
     await fleet.advance(plan, 1)
     events = stream_plan_events(

@@ -151,7 +151,7 @@ SELECT @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
 FROM anchor
 
 -- Another agent of the same target may have inserted a part's target. The order avoids a deadlock.
--- name: insert_parts
+-- name: insert_applications
 WITH part AS (
     SELECT * FROM unnest(
         %(invocation_ids)s::uuid[], %(target_ids)s::uuid[], %(resource_ids)s::uuid[],

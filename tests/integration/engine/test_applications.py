@@ -24,7 +24,7 @@ from tests.support.engine.harness import (
 UNAFFECTED = replace(UNCHANGED, is_affected=False, changed_files=())
 WEB = Done((make_result(), make_result("extra")), changed_files=("web/values.yaml",))
 BROKEN = Done((make_result(has_changes=None),), failure="no such path")
-CLUSTER = replace(UNAFFECTED, parts={"web": WEB, "db": UNAFFECTED})
+CLUSTER = replace(UNAFFECTED, applications={"web": WEB, "db": UNAFFECTED})
 
 
 def list_rows(report: PlanReport) -> dict[str, str]:
@@ -39,12 +39,14 @@ async def use_agent(harness: EngineHarness, done: Done) -> ScriptedAgent:
 
 
 @pytest.mark.parametrize("is_in_memory", [False, True], ids=["server", "in memory"])
-async def test_each_part_is_a_target_and_rules_run_on_the_affected_ones(
+async def test_each_application_is_a_target_and_rules_run_on_the_affected_ones(
     harness: EngineHarness, is_in_memory: bool
 ) -> None:
     harness.validator = validator = ScriptedValidator()
     harness.policies = [make_policy("limits", selector="resource.name == 'r00'")]
-    agent = await use_agent(harness, replace(CLUSTER, parts={**CLUSTER.parts, "x": BROKEN}))
+    agent = await use_agent(
+        harness, replace(CLUSTER, applications={**CLUSTER.applications, "x": BROKEN})
+    )
     if is_in_memory:
         async with harness.store.begin() as tx:
             inputs = await tx.get_plan_inputs(await harness.submit())
@@ -74,7 +76,7 @@ async def test_each_part_is_a_target_and_rules_run_on_the_affected_ones(
     )
 
 
-async def test_a_part_has_the_policy_input_of_its_cluster(harness: EngineHarness) -> None:
+async def test_an_application_has_the_policy_input_of_its_cluster(harness: EngineHarness) -> None:
     await use_agent(harness, CLUSTER)
     plan, report = await harness.run_plan()
     async with harness.store.begin() as tx:
@@ -84,16 +86,16 @@ async def test_a_part_has_the_policy_input_of_its_cluster(harness: EngineHarness
     assert (invocation.context.side.resource["name"], invocation.results) == ("r00", WEB.results)
 
 
-async def test_parts_are_named_after_their_cluster_if_there_are_several(
+async def test_applications_are_named_after_their_cluster_if_there_are_several(
     harness: EngineHarness,
 ) -> None:
     harness.resources = make_resources(2)
-    await use_agent(harness, replace(UNAFFECTED, parts={"web": WEB}))
+    await use_agent(harness, replace(UNAFFECTED, applications={"web": WEB}))
     _, report = await harness.run_plan()
     assert list(list_rows(report)) == ["r00", "r00/web", "r01", "r01/web"]
 
 
-async def test_two_agents_share_a_part_and_a_repeated_job_adds_nothing(
+async def test_two_agents_share_an_application_and_a_repeated_job_adds_nothing(
     harness: EngineHarness,
 ) -> None:
     agents = (ScriptedAgent(CLUSTER, type=name) for name in "ab")
@@ -105,17 +107,23 @@ async def test_two_agents_share_a_part_and_a_repeated_job_adds_nothing(
     assert [len(row.agents) for row in await harness.list_targets(plan)] == [2, 2, 2]
 
 
-async def test_a_part_without_a_result_is_an_error_of_the_agent(harness: EngineHarness) -> None:
-    await use_agent(harness, replace(CHANGED, parts={"web": Done(())}))
+async def test_an_application_without_a_result_is_an_error_of_the_agent(
+    harness: EngineHarness,
+) -> None:
+    await use_agent(harness, replace(CHANGED, applications={"web": Done(())}))
     assert list_rows((await harness.run_plan())[1]) == {"r00": "Error"}
 
 
-@pytest.mark.parametrize(("part", "calls"), [(WEB, 1), (BROKEN, 2)], ids=["copied", "errored"])
-async def test_a_retry_plans_a_cluster_again_only_if_a_part_errored(
-    harness: EngineHarness, part: Done, calls: int
+@pytest.mark.parametrize(
+    ("application", "calls"), [(WEB, 1), (BROKEN, 2)], ids=["copied", "errored"]
+)
+async def test_a_retry_plans_a_cluster_again_only_if_an_application_errored(
+    harness: EngineHarness, application: Done, calls: int
 ) -> None:
     harness.policies = [make_policy("limits")]
-    agent = await use_agent(harness, replace(CLUSTER, parts={**CLUSTER.parts, "x": part}))
+    agent = await use_agent(
+        harness, replace(CLUSTER, applications={**CLUSTER.applications, "x": application})
+    )
     plan, first = await harness.run_plan()
     _, second = await harness.run_plan(PlanRequest("v2", retry_of=plan.id))
     before, after = (
@@ -125,13 +133,13 @@ async def test_a_retry_plans_a_cluster_again_only_if_a_part_errored(
     assert (after, len(agent.plan_calls)) == (before, calls)
 
 
-async def test_the_denial_of_one_part_can_be_overridden(harness: EngineHarness) -> None:
+async def test_the_denial_of_one_application_can_be_overridden(harness: EngineHarness) -> None:
     policy = replace(make_policy("limits"), overrides_role="admin")
     denied = Verdict(
         "gate", "limits", VerdictStatus.DENIED, override_requirement=policy.override_requirement
     )
     harness.policies, harness.validator = [policy], ScriptedValidator({"limits": denied})
-    await use_agent(harness, replace(UNAFFECTED, parts={"web": WEB, "api": WEB}))
+    await use_agent(harness, replace(UNAFFECTED, applications={"web": WEB, "api": WEB}))
     plan, _ = await harness.run_plan()
     request = OverrideRequest(plan.id, "limits", "agreed", target="production/r00/web")
     await override(harness.store, harness.clock, Person("a", plan.id, bool), request)
@@ -141,21 +149,28 @@ async def test_the_denial_of_one_part_can_be_overridden(harness: EngineHarness) 
 
 
 @pytest.mark.parametrize(
-    ("selector", "part", "rows"),
+    ("selector", "application", "rows"),
     [
         ("resource.name != 'r02'", "", {"r00": "No changes", "r01": "Changed"}),
         ("resource.name != 'r00'", "r01", {"r01": "No changes", "r02": "Changed"}),
     ],
 )
-async def test_listed_parts_are_planned_by_one_call(
-    harness: EngineHarness, selector: str, part: str, rows: dict[str, str]
+async def test_listed_applications_are_planned_by_one_call(
+    harness: EngineHarness, selector: str, application: str, rows: dict[str, str]
 ) -> None:
-    parent, *parts = make_resources(3)
-    harness.resources = [parent, *(replace(part, metadata={PART_OF: "r00"}) for part in parts)]
-    agent = await use_agent(harness, replace(UNCHANGED, parts={"r01": WEB, "r02": WEB}))
+    parent, *applications = make_resources(3)
+    harness.resources = [
+        parent,
+        *(replace(application, metadata={PART_OF: "r00"}) for application in applications),
+    ]
+    agent = await use_agent(harness, replace(UNCHANGED, applications={"r01": WEB, "r02": WEB}))
     _, report = await harness.run_plan(PlanRequest("v2", resource_selector=selector))
     (context,) = agent.contexts
-    assert (context.side.resource["name"], context.part, list_rows(report)) == ("r00", part, rows)
+    assert (context.side.resource["name"], context.application, list_rows(report)) == (
+        "r00",
+        application,
+        rows,
+    )
     assert {row.target.resource_id for row in report.targets} < {
         resource.id for resource in harness.resources
     }
