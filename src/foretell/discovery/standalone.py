@@ -111,7 +111,9 @@ def find_standalone_sources(
             if not (file in strays or apps.is_listed(source.guess.path)):
                 sources.append(source)
 
-    standalone = collect_sources(sources, settings, aliases, has_rows=starts_at_deployers)
+    standalone = collect_sources(
+        sources, settings, aliases, splits_applications=starts_at_deployers
+    )
     return replace(standalone, unlisted=frozenset(filter(graph.is_unlisted, uses)), strays=strays)
 
 
@@ -120,7 +122,7 @@ def collect_sources(
     settings: DiscoveryModel,
     aliases: RepositoryAliases,
     *,
-    has_rows: bool = False,
+    splits_applications: bool = False,
 ) -> StandaloneSources:
     """Return the inventories of the base and the head, with a target for each distinct source."""
     distinct: dict[tuple[object, ...], StandaloneSource] = {}
@@ -133,7 +135,9 @@ def collect_sources(
 
     settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
     inventories = [
-        _describe(chosen, revision, settings, aliases.assumed, has_rows=has_rows)
+        _describe(
+            chosen, revision, settings, aliases.assumed, splits_applications=splits_applications
+        )
         for revision in (0, 1)
     ]
     return StandaloneSources(inventories, _list_assumptions(chosen), are_too_many=are_too_many)
@@ -314,10 +318,10 @@ def _describe(
     settings: DiscoveryModel,
     assumed_aliases: Sequence[str],
     *,
-    has_rows: bool,
+    splits_applications: bool,
 ) -> dict[str, Any]:
     targets = [source.target for source in sources if source.guess.revision == revision]
     content = describe_targets(targets, settings, assumed_aliases)
     for agent in content["jobAgents"]:
-        agent["config"]["applicationRows"] = has_rows
+        agent["config"]["applicationRows"] = splits_applications
     return content

@@ -35,7 +35,7 @@ from foretell.kubernetes.diff.effects import DeletedScope
 from foretell.kubernetes.diff.object_rules import JqFilters
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import encode
@@ -194,9 +194,9 @@ async def compare_manifests(
         if not (diff_config.has_findings and result.unmasked):
             return diff
         before, after = (side.releases if side else () for side in (current, proposed))
-        row = ComparedRow(result.resources, result.unmasked, "", after, before)
+        application = ComparedApplication(result.resources, result.unmasked, "", after, before)
         cluster = ClusterInput(
-            [row],
+            [application],
             diff_config.settings,
             kube_version=kube_version,
             placeholders=diff_config.placeholders,

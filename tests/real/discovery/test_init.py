@@ -146,4 +146,4 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
     assert "other application is unaffected" in report
     assert "isn't a target" in plan_with("web", "db")
     commit_files(Path(), make_inventory("eu", "web", label="other"), tag="second")
-    assert "becomes an application" in plan_with("eu", "web")
+    assert "becomes a part" in plan_with("eu", "web")

@@ -24,8 +24,12 @@ def list_diffs(done: Done) -> list[tuple[str, str]]:
 
 
 def list_findings(done: Done) -> set[tuple[str, Finding]]:
-    rows = {"": done, **done.applications}
-    return {(name, item) for name, row in rows.items() for item in row.results[0].findings}
+    applications = {"": done, **done.applications}
+    return {
+        (name, item)
+        for name, application in applications.items()
+        for item in application.results[0].findings
+    }
 
 
 def describe_outcome(done: Done) -> tuple[bool | None, str]:

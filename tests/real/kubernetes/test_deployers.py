@@ -66,16 +66,18 @@ def repository(**spec: Any) -> str:
     return manifest("GitRepository", "flux-system", url=URL, **spec)
 
 
-def list_rows(done: Done) -> list[Done]:
+def list_applications(done: Done) -> list[Done]:
     return [done, *done.applications.values()]
 
 
 def describe(done: Done, name: str) -> list[str]:
-    assert [row.failure for row in list_rows(done) if row.failure] == []
+    assert [
+        application.failure for application in list_applications(done) if application.failure
+    ] == []
     return [
         f"{change.effect}: {change.reason}".removesuffix(": ")
-        for row in list_rows(done)
-        for change in row.results[0].resources
+        for application in list_applications(done)
+        for change in application.results[0].resources
         if change.name == name
     ]
 
@@ -193,9 +195,9 @@ async def test_what_happens_to_a_claim(planner: Planner, name: str) -> None:
 async def test_a_resumed_source_has_unknown_changes(planner: Planner) -> None:
     files = {**DATA, ROOT: flux("web", "data") + repository(suspend=True)}
     edits = {ROOT: flux("web", "data") + repository()}
-    row = (await planner.commit(files, edits, applicationRows=True)).applications["web"]
-    assert row.results[0].has_changes is None
-    assert "Kustomization/default/web" in join_details(row, Reason.RESUMED)
+    application = (await planner.commit(files, edits, applicationRows=True)).applications["web"]
+    assert application.results[0].has_changes is None
+    assert "Kustomization/default/web" in join_details(application, Reason.RESUMED)
 
 
 @pytest.mark.parametrize("path", ["a", "cluster/a"])
@@ -210,7 +212,7 @@ async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, pat
     )
 
 
-async def test_a_shared_object_is_in_the_row_that_changes_it(planner: Planner) -> None:
+async def test_a_shared_object_is_in_the_application_that_changes_it(planner: Planner) -> None:
     root = application("a", "a") + application("b", "b")
     files = {ROOT: root, "a/a.yaml": settings("slow"), "b/b.yaml": settings("slow")}
     done = await planner.commit(files, {"a/a.yaml": settings("fast")}, applicationRows=True)

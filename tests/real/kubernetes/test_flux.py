@@ -117,15 +117,18 @@ async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
     assert reason in describe_preexisting(done)
 
 
-async def test_only_the_row_with_an_old_fault_has_its_note(planner: Planner) -> None:
+async def test_only_the_application_with_an_old_fault_has_its_note(planner: Planner) -> None:
     files = {
         ROOT: "\n---\n".join((flux(postBuild={"substitute": {"A": "a"}}), flux("jobs"))),
         "apps/web.yaml": config_map(a="${OLD}"),
         "jobs/a.yaml": config_map("a"),
     }
     edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
-    rows = (await planner.commit(files, edits, applicationRows=True)).applications
-    notes = {name: join_details(row, Reason.NOTE, preexisting=True) for name, row in rows.items()}
+    applications = (await planner.commit(files, edits, applicationRows=True)).applications
+    notes = {
+        name: join_details(application, Reason.NOTE, preexisting=True)
+        for name, application in applications.items()
+    }
     assert [name for name, note in notes.items() if note] == ["apps"]
     assert '"OLD"' in notes["apps"]
 

@@ -13,7 +13,7 @@ import pytest
 
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -120,8 +120,8 @@ class Validate:
         comparison = compare(next(texts), next(texts), CompareOptions())
         assert comparison.unmasked
         releases = [ReleaseObjects(deployer_rules)] if deployer_rules else []
-        row = ComparedRow(comparison.changes, comparison.unmasked, "", releases)
-        cluster = ClusterInput([row], **facts)
+        application = ComparedApplication(comparison.changes, comparison.unmasked, "", releases)
+        cluster = ClusterInput([application], **facts)
         review = self.runner.run(
             collect_findings(cluster, isolation or ThreadIsolation(), self.servers)
         )
@@ -482,7 +482,7 @@ def test_the_server_overrules_the_table_of_immutable_fields(validate: Validate) 
     )
     assert comparison.unmasked
     assert comparison.changes[0].is_refused
-    cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)])
+    cluster = ClusterInput([ComparedApplication(comparison.changes, comparison.unmasked)])
     review = validate.runner.run(collect_findings(cluster, ThreadIsolation(), validate.servers))
     assert not review.findings
     assert not review.correct(comparison.changes)[0].is_refused

@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding
 from tests.support.kubernetes.lookups import list_unreliable_checks
@@ -26,19 +26,19 @@ def join(objects: Sequence[KubeObject]) -> str:
     return "\n---\n".join(map(json.dumps, objects))
 
 
-def compare_row(
+def compare_application(
     before: Sequence[KubeObject], after: Sequence[KubeObject], **fields: Any
-) -> ComparedRow:
+) -> ComparedApplication:
     comparison = compare(join(before), join(after), CompareOptions(default_namespace="app"))
     assert comparison.unmasked
-    return ComparedRow(comparison.changes, comparison.unmasked, **fields)
+    return ComparedApplication(comparison.changes, comparison.unmasked, **fields)
 
 
 def find(
     before: Sequence[KubeObject], after: Sequence[KubeObject], **fields: Any
 ) -> tuple[Finding, ...]:
     """Return the findings. Every example also tests the lookups of the checks."""
-    cluster = ClusterInput([compare_row(before, after)], **fields)
+    cluster = ClusterInput([compare_application(before, after)], **fields)
     missed = [text for text in list_unreliable_checks(cluster) if _NEEDS_ALL not in text]
     assert not missed, f"lookups are missing for {missed}"
     return run_checks(cluster).get("", ())

@@ -23,17 +23,23 @@ def list_unreliable_checks(
     cluster: ClusterInput, checks: Sequence[CheckEntry] = CHECKS
 ) -> list[str]:
     """Return the messages that a check reports in only one of the two modes."""
-    (row,) = cluster.rows
-    current, proposed = row.unmasked.current, row.unmasked.proposed
+    (application,) = cluster.applications
+    current, proposed = application.unmasked.current, application.unmasked.proposed
     unchanged = [*cluster.related_objects, *(item for item in proposed if item in current)]
     before = [item for item in current if item not in unchanged]
     after = [item for item in proposed if item not in unchanged]
-    changed_row = replace(row, unmasked=replace(row.unmasked, current=before, proposed=after))
+    changed_application = replace(
+        application, unmasked=replace(application.unmasked, current=before, proposed=after)
+    )
 
     def run(check: CheckEntry, related_objects: Sequence[KubeObject]) -> set[RawFinding]:
         return set(
             check.find(
-                Transition(replace(cluster, rows=[changed_row], related_objects=related_objects))
+                Transition(
+                    replace(
+                        cluster, applications=[changed_application], related_objects=related_objects
+                    )
+                )
             )
         )
 

@@ -23,7 +23,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 from foretell.model.finding import Check, Finding
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
-from tests.support.kubernetes.findings import compare_row, make, service, workload
+from tests.support.kubernetes.findings import compare_application, make, service, workload
 from tests.support.kubernetes.references import (
     CONFIG,
     FLUX,
@@ -49,7 +49,7 @@ class Cluster:
     validation: Validation | None = None
 
     def run(self) -> Sequence[Finding]:
-        compared = compare_row(
+        compared = compare_application(
             [*self.old, *self.unchanged],
             [*self.new, *self.unchanged],
             current_releases=self.old_releases,

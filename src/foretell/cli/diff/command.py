@@ -24,7 +24,7 @@ from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
 from foretell.model.inventory import CompareSettings
@@ -300,7 +300,7 @@ async def _read_and_compare(
 async def _check(comparison: Comparison, options: CompareOptions, *, validate: bool) -> Review:
     assert comparison.unmasked, "a comparison has real values"
     settings = CompareSettings(mask_names=options.names.mask, show_names=options.names.show)
-    cluster = ClusterInput([ComparedRow(comparison.changes, comparison.unmasked)], settings)
+    cluster = ClusterInput([ComparedApplication(comparison.changes, comparison.unmasked)], settings)
     servers = _make_api_servers() if validate and comparison.changes else None
     async with aclosing(servers) if servers else nullcontext():
         return await collect_findings(cluster, ThreadIsolation(), servers)

@@ -41,7 +41,7 @@ _CLUSTER_SCOPED_KINDS = frozenset({*(kind for _, kind in CLUSTER_SCOPED), "IPAdd
 
 
 @dataclass(frozen=True)
-class ComparedRow:
+class ComparedApplication:
     """The compared objects of one target in one cluster. `name` is the application's, or "".
 
     `releases` are the proposed ones. Without a release, it's unknown who deploys an object.
@@ -86,7 +86,7 @@ class ClusterInput:
     another cluster. `catalog_crds` stand in for missing CRDs, and may describe another version.
     """
 
-    rows: Sequence[ComparedRow]
+    applications: Sequence[ComparedApplication]
     settings: CompareSettings = COMPARE_ALL
     related_objects: Sequence[KubeObject] = field(default=(), repr=False)
     has_render_problems: bool = False
@@ -123,11 +123,11 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True)
 class ClusterObject:
-    """One version of an object. It equals its other version. `row` is None for a related source."""
+    """One version of an object, equal to its other one. A related object has no `application`."""
 
     identity: Identity
     value: KubeObject = field(repr=False, compare=False)
-    row: ComparedRow | None = field(default=None, repr=False, compare=False)
+    application: ComparedApplication | None = field(default=None, repr=False, compare=False)
 
     def __str__(self) -> str:
         return str(self.address)
@@ -139,7 +139,7 @@ class ClusterObject:
     @property
     def release(self) -> ReleaseObjects | None:
         """The release that deploys the proposed version, if known."""
-        return self.row.find_release(self.identity) if self.row else None
+        return self.application.find_release(self.identity) if self.application else None
 
     @property
     def is_applied_client_side(self) -> bool | None:
@@ -263,9 +263,19 @@ class Transition:
     def __init__(self, cluster: ClusterInput) -> None:
         self.input = cluster
         self.related_objects = read_related_objects(cluster.related_objects)
-        before = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.current]
-        after = [_read_object(item, row) for row in cluster.rows for item in row.unmasked.proposed]
-        changes = [change for row in cluster.rows for change in _read_changes(row)]
+        before = [
+            _read_object(item, application)
+            for application in cluster.applications
+            for item in application.unmasked.current
+        ]
+        after = [
+            _read_object(item, application)
+            for application in cluster.applications
+            for item in application.unmasked.proposed
+        ]
+        changes = [
+            change for application in cluster.applications for change in _read_changes(application)
+        ]
         self.changes = [change for change in changes if change.is_made]
         sides = (item for change in self.changes for item in (change.before, change.after))
         self._changed = {item.identity for item in sides if item}
@@ -275,7 +285,7 @@ class Transition:
         self.after = ClusterState(_apply_effects(self.declared, changes))
 
     def _sort(self, objects: Iterable[ClusterObject]) -> list[ClusterObject]:
-        """Put the changed objects last. Findings must not depend on which rows are compared."""
+        """Put the changed objects last, so that the set of compared applications doesn't matter."""
         return sorted(objects, key=lambda item: (self.is_changed(item), item.identity))
 
     def is_changed(self, item: ClusterObject) -> bool:
@@ -291,7 +301,11 @@ class Transition:
     @cached_property
     def secrets(self) -> Secrets:
         """The values that no finding may show."""
-        values = (value for row in self.input.rows for value in row.unmasked.secrets)
+        values = (
+            value
+            for application in self.input.applications
+            for value in application.unmasked.secrets
+        )
         secrets = Secrets(get_name_patterns(self.input.settings), values)
         for item in self.related_objects:
             if item.identity.kind == "Secret":
@@ -333,8 +347,9 @@ class Transition:
 class RawFinding:
     """A finding that isn't masked yet. `subject` is None if it's about no single object.
 
-    It's reported for the row of `cause`, the changed object that leads to it, or else of `subject`.
-    A finding about no object can name its `row`. The `validator` isn't in the message yet.
+    It's reported for the application of `cause`, the changed object that leads to it, or else of
+    `subject`. A finding about no object can name its `application`. The `validator` isn't in the
+    message yet.
     """
 
     severity: Severity
@@ -343,7 +358,7 @@ class RawFinding:
     field: str
     message: str
     cause: Identity | None = None
-    row: str | None = None
+    application: str | None = None
     reason: str = ""
     validator: str = ""
 
@@ -355,10 +370,11 @@ def report_unchecked(reason: str, objects: Sequence[ClusterObject] = ()) -> RawF
     return RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject, "", message, reason=reason)
 
 
-def _read_changes(row: ComparedRow) -> Iterator[ObjectChange]:
-    for facts, values in zip(row.changes, row.unmasked.changes, strict=True):
+def _read_changes(application: ComparedApplication) -> Iterator[ObjectChange]:
+    for facts, values in zip(application.changes, application.unmasked.changes, strict=True):
         before, after = (
-            _read_object(side[0], row) if side else None for side in (values.before, values.after)
+            _read_object(side[0], application) if side else None
+            for side in (values.before, values.after)
         )
         yield ObjectChange(before, None if facts.effect is Effect.DELETED else after, facts)
 
@@ -371,8 +387,8 @@ def _apply_effects(
     for change in changes:
         before, after = change.before, change.after
         if before and change.facts.effect is Effect.DELETED:
-            # If the same row declares it, its Namespace or CRD takes it along.
-            if (item := objects.get(before.identity)) and item.row is before.row:
+            # If the same application declares it, its Namespace or CRD takes it along.
+            if (item := objects.get(before.identity)) and item.application is before.application:
                 del objects[before.identity]
         elif before and not change.is_made:
             objects[before.identity] = before
@@ -381,11 +397,11 @@ def _apply_effects(
     return objects.values()
 
 
-def _read_object(value: KubeObject, row: ComparedRow | None) -> ClusterObject:
+def _read_object(value: KubeObject, application: ComparedApplication | None) -> ClusterObject:
     metadata = get_map(value, "metadata")
     name = metadata.get("name") or f"{metadata.get('generateName')}{GENERATED_SUFFIX}"
     identity = Identity(*read_group_kind(value), str(metadata.get("namespace", "")), str(name))
-    return ClusterObject(identity, value, row)
+    return ClusterObject(identity, value, application)
 
 
 def join_objects(objects: Sequence[ClusterObject]) -> str:
@@ -394,7 +410,7 @@ def join_objects(objects: Sequence[ClusterObject]) -> str:
 
 
 def read_related_objects(values: Iterable[KubeObject]) -> list[ClusterObject]:
-    """Return objects that belong to no compared row, normalized as the compared ones are."""
+    """Normalize the objects of related sources in the same way as the compared objects."""
     normalizer, objects = Normalizer(), (_read_object(value, None) for value in values)
     return [
         ClusterObject(item.identity, normalizer.normalize(Manifest(item.identity, item.value, "")))

@@ -29,7 +29,7 @@ _MAX_SCHEMAS = 50
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """The masked findings of one cluster, by the name of the row that causes them.
+    """The masked findings of one cluster, by the name of the application that causes them.
 
     `accepted` has the titles of the objects whose fields only seemed to be immutable.
     """
@@ -41,9 +41,9 @@ class Review:
         """Return the changes, without the immutable fields that the API server has updated."""
         return tuple(_mark_mutable(x) if x.title in self.accepted else x for x in changes)
 
-    def add_to(self, result: KindResult, row: str = "") -> KindResult:
-        """Return a row's result with its findings and corrected changes."""
-        findings = sort_findings((*result.findings, *self.findings.get(row, ())))
+    def add_to(self, result: KindResult, application: str = "") -> KindResult:
+        """Return an application's result with its findings and corrected changes."""
+        findings = sort_findings((*result.findings, *self.findings.get(application, ())))
         return replace(result, findings=findings, resources=self.correct(result.resources))
 
 
@@ -56,7 +56,9 @@ async def collect_findings(
     cluster: ClusterInput, isolation: Isolation, servers: ApiServers | None
 ) -> Review:
     """Check the change of one cluster. Without `servers`, only the built-in checks run."""
-    if not any(row.changes or row.changes_deployers for row in cluster.rows):
+    if not any(
+        application.changes or application.changes_deployers for application in cluster.applications
+    ):
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
@@ -70,12 +72,15 @@ async def collect_findings(
         validation = await _validate(cluster, dry_run, isolation, servers)
     validation = replace(validation, catalog_problem=problem)
     review = Review()
-    changes = (change for row in cluster.rows for change in row.changes)
+    changes = (change for application in cluster.applications for change in application.changes)
     if validation.result and any(change.is_refused for change in changes):
         accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
         review = Review(accepted=accepted)
-        rows = [replace(row, changes=review.correct(row.changes)) for row in cluster.rows]
-        cluster = replace(cluster, rows=rows)
+        applications = [
+            replace(application, changes=review.correct(application.changes))
+            for application in cluster.applications
+        ]
+        cluster = replace(cluster, applications=applications)
     return replace(review, findings=await isolation.run(run_checks, cluster, validation))
 
 

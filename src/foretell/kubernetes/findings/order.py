@@ -28,7 +28,7 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
     }
     written |= {secret: x for x in cluster.added if (secret := operators.find_owned_secret(x))}
     for item in cluster.after.objects.values() if written else ():
-        if not (item.pod and item.row) or item.is_idle or item.identity.kind == "CronJob":
+        if not (item.pod and item.application) or item.is_idle or item.identity.kind == "CronJob":
             continue
         old = cluster.before.objects.get(item.identity)
         # If the current version needs it too, the cluster has it from elsewhere.
@@ -66,8 +66,10 @@ def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] 
     weight = annotations.get("helm.sh/hook-weight")
     if tool is DeployTool.HELM:
         assert release
-        assert workload.row
-        is_upgrade = any(old.deployer == release.deployer for old in workload.row.current_releases)
+        assert workload.application
+        is_upgrade = any(
+            old.deployer == release.deployer for old in workload.application.current_releases
+        )
         deployer_rules = release.deployer_rules
         if not (
             deployer_rules.runs_upgrade_hooks if is_upgrade else deployer_rules.runs_install_hooks

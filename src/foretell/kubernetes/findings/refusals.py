@@ -181,7 +181,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
     for item in cluster.declared:
         release = item.release
         is_stored = item.identity.kind != "CustomResourceDefinition"  # it may be in a subchart
-        if item.row and is_stored and (release is None or release.deployer_rules.runs_helm):
+        if item.application and is_stored and (release is None or release.deployer_rules.runs_helm):
             releases[release.deployer if release else None].append(item)
     for deployer, items in releases.items():
         changed = next(filter(cluster.is_changed, items), None)

@@ -11,7 +11,7 @@ from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
-    ComparedRow,
+    ComparedApplication,
     RawFinding,
     Transition,
     join_objects,
@@ -34,9 +34,9 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
 
 def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
     """Find objects that get a second deployer."""
-    for row in cluster.input.rows:
-        before = _map_deployers(row.current_releases)
-        for identity, deployers in _map_deployers(row.releases).items():
+    for application in cluster.input.applications:
+        before = _map_deployers(application.current_releases)
+        for identity, deployers in _map_deployers(application.releases).items():
             item = cluster.after.objects.get(identity)
             if item and len(before.get(identity, ())) < 2 <= len(deployers) and not item.is_hook:
                 names = " and ".join(sorted(deployers))
@@ -49,15 +49,15 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
 
     Source: `checkOwnership` in Helm's pkg/action/validate.go.
     """
-    for row in cluster.input.rows:
+    for application in cluster.input.applications:
         refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
-        for identity, old, new in _list_moves(cluster, row):
+        for identity, old, new in _list_moves(cluster, application):
             item = cluster.after.objects.get(identity)
             if item is None or item.is_hook or new.deployer_rules.takes_ownership:
                 continue
-            if _is_in_crds_folder(identity, new) or _is_uninstalled(old, row):
+            if _is_in_crds_folder(identity, new) or _is_uninstalled(old, application):
                 continue
-            if _is_given_up_first(identity, old, new, row):
+            if _is_given_up_first(identity, old, new, application):
                 continue
             refused[old.name, new.name, new.deployer_rules.ownership_hint].append(item)
         for (old_name, new_name, hint), items in refused.items():
@@ -67,23 +67,25 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
                 f"that release first, or {hint}"
             )
             finding = items[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
-            yield replace(finding, row=row.name)
+            yield replace(finding, application=application.name)
 
 
 def _list_moves(
-    cluster: Transition, row: ComparedRow
+    cluster: Transition, application: ComparedApplication
 ) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
-    """Like `find_release_moves`. A release without `members` has all objects of its row."""
+    """Like `find_release_moves`. A release without `members` has all objects of its application."""
 
     def add_members(release: ReleaseObjects, state: ClusterState) -> ReleaseObjects:
         if release.members is not None or not release.name:
             return release
-        members = tuple(item.identity for item in state.objects.values() if item.row is row)
+        members = tuple(
+            item.identity for item in state.objects.values() if item.application is application
+        )
         return replace(release, members=members)
 
     return find_release_moves(
-        [add_members(release, cluster.before) for release in row.current_releases],
-        [add_members(release, cluster.after) for release in row.releases],
+        [add_members(release, cluster.before) for release in application.current_releases],
+        [add_members(release, cluster.after) for release in application.releases],
     )
 
 
@@ -96,17 +98,17 @@ def _is_in_crds_folder(identity: Identity, release: ReleaseObjects) -> bool:
 
 
 def _is_given_up_first(
-    identity: Identity, old: ReleaseObjects, new: ReleaseObjects, row: ComparedRow
+    identity: Identity, old: ReleaseObjects, new: ReleaseObjects, application: ComparedApplication
 ) -> bool:
     """Return whether the old release deletes the object in an upgrade that comes first."""
-    upgraded = next((release for release in row.releases if release.name == old.name), None)
+    upgraded = next((release for release in application.releases if release.name == old.name), None)
     is_dropped = upgraded is not None and identity not in (upgraded.members or ())
     return is_dropped and old.identity["name"] in new.deployer_rules.runs_after
 
 
-def _is_uninstalled(release: ReleaseObjects, row: ComparedRow) -> bool:
+def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -> bool:
     """Return whether the deployer uninstalls a current release before it installs others."""
-    deployers = pair_deployers(row.current_releases, row.releases)
+    deployers = pair_deployers(application.current_releases, application.releases)
     deployer = next(
         deployer
         for deployer in deployers

@@ -145,7 +145,7 @@ CHECKS: Sequence[CheckEntry] = (
 def run_checks(
     cluster: ClusterInput, validation: Validation | None = None
 ) -> dict[str, tuple[Finding, ...]]:
-    """Return the masked findings by the name of their row, with those of the API server."""
+    """Return the masked findings by the name of their application, with those of the API server."""
     transition = Transition(cluster)
     findings = [finding for check in CHECKS for finding in check.find(transition)]
     if validation:
@@ -160,7 +160,7 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
     def mask(text: str) -> str:
         return mask_credentials(cluster.secrets.mask_title(text))
 
-    by_row = defaultdict[str, list[Finding]](list)
+    by_application = defaultdict[str, list[Finding]](list)
     refused = {item.subject for item in findings if item.severity is Severity.FAILS}
     findings = [
         item
@@ -180,18 +180,18 @@ def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, t
             raw.reason,
             raw.validator,
         )
-        by_row[_choose_row(raw, cluster)].append(
+        by_application[_choose_application(raw, cluster)].append(
             Finding(severity, raw.check.value, *map(mask, parts))
         )
-    return {name: sort_findings(items) for name, items in by_row.items()}
+    return {name: sort_findings(items) for name, items in by_application.items()}
 
 
-def _choose_row(finding: RawFinding, cluster: Transition) -> str:
-    """Return the row of the cause or the subject, or else the first row that changes."""
-    if finding.row is not None:
-        return finding.row
+def _choose_application(finding: RawFinding, cluster: Transition) -> str:
+    """Return the application of the cause or the subject, or else the first one that changes."""
+    if finding.application is not None:
+        return finding.application
     for identity in filter(None, (finding.cause, finding.subject)):
         item = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
-        if item and item.row and cluster.is_changed(item):
-            return item.row.name
-    return max(cluster.input.rows, key=lambda row: bool(row.changes)).name
+        if item and item.application and cluster.is_changed(item):
+            return item.application.name
+    return max(cluster.input.applications, key=lambda application: bool(application.changes)).name

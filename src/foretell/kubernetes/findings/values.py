@@ -7,7 +7,12 @@ from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, UnreadValue
-from foretell.kubernetes.findings.cluster import ClusterObject, ComparedRow, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import (
+    ClusterObject,
+    ComparedApplication,
+    RawFinding,
+    Transition,
+)
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at
@@ -22,13 +27,15 @@ _EXPONENT = re.compile(r"(?<![\w.+/])[1-9](?:\.\d++)?e\+(?:0[6-9]|1\d)(?![\w+/])
 class _Upgrade(NamedTuple):
     """A release's proposed chart. `old` is None for a new one."""
 
-    row: ComparedRow
+    application: ComparedApplication
     release: ReleaseObjects
     old: ChartVersion | None
     new: ChartVersion
 
     def report(self, check: Check, message: str) -> RawFinding:
-        return RawFinding(Severity.NOTE, check, None, "", message, row=self.row.name)
+        return RawFinding(
+            Severity.NOTE, check, None, "", message, application=self.application.name
+        )
 
 
 def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
@@ -142,11 +149,11 @@ def _list_exponents(item: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
 
 
 def _list_upgrades(cluster: Transition) -> Iterator[_Upgrade]:
-    for row in cluster.input.rows:
-        current = {release.deployer: release.charts for release in row.current_releases}
-        for release in row.releases:
+    for application in cluster.input.applications:
+        current = {release.deployer: release.charts for release in application.current_releases}
+        for release in application.releases:
             charts = list(current.get(release.deployer, ()))
             for chart in release.charts:
                 old = next((other for other in charts if other.name == chart.name), None)
                 charts = [other for other in charts if other is not old]
-                yield _Upgrade(row, release, old, chart)
+                yield _Upgrade(application, release, old, chart)

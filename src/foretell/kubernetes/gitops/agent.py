@@ -18,7 +18,7 @@ from foretell.kubernetes.agent import (
     KubernetesAgent,
 )
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
-from foretell.kubernetes.gitops.compare import ComparedTarget, RowComparer
+from foretell.kubernetes.gitops.compare import ApplicationComparer, ComparedTarget
 from foretell.kubernetes.gitops.diagnostics import TargetChange, find_diagnostics
 from foretell.kubernetes.gitops.incomparable import (
     align_references,
@@ -226,7 +226,7 @@ class SourceAgent(KubernetesAgent[C]):
             pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
             diagnostics += reverted
             left_out = find_left_out_objects(pairs)
-        return await RowComparer(
+        return await ApplicationComparer(
             self.tools, target, pairs, cascade, left_out, diagnostics
         ).compare()
 

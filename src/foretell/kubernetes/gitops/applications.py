@@ -1,7 +1,8 @@
-"""Divide a target's objects into rows: one per application, and one for all other objects.
+"""Group a target's objects by application.
 
-An application is an Argo CD Application or a Flux Kustomization. Its row has its own manifest and
-the objects that it deploys, except for those of nested applications that have a row.
+An application is an Argo CD Application or a Flux Kustomization. It has its own manifest and the
+objects that it deploys, except for those of nested applications that are shown separately. All
+other objects form one more group, with the name `NO_APPLICATION`.
 """
 
 from collections import Counter, defaultdict
@@ -16,10 +17,10 @@ from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.text.wording import shorten
 
-CLUSTER_ROW = ""
-"""The name of the row with the objects that belong to no application."""
-MAX_ROWS = 5000
-"""If a target has more applications, all of them stay in the cluster's row."""
+NO_APPLICATION = ""
+"""The name of the group with the objects that belong to no application."""
+MAX_APPLICATIONS = 5000
+"""If a target has more applications, none of them is shown separately."""
 _MAX_NAME_LENGTH = 253
 _APPLICATION_TYPES = frozenset(
     {("argoproj.io", "Application"), ("kustomize.toolkit.fluxcd.io", "Kustomization")}
@@ -27,11 +28,12 @@ _APPLICATION_TYPES = frozenset(
 
 
 @dataclass(slots=True)
-class RowSide:
-    """A row's share of one side. `releases` has pairs of a cluster and a release without objects.
+class SideObjects:
+    """One side of an application. `releases` pairs a cluster with a release without objects.
 
-    `related` has the objects of nested rows, and `values` the Helm values and Flux variables of
-    this and the nested rows. They may come from this row's objects, so their secrets are masked.
+    `related` has the objects of nested applications, and `values` the Helm values and Flux
+    variables of this and the nested applications. They may come from this application's objects, so
+    their secrets are masked.
     """
 
     objects: list[RenderedObject] = field(default_factory=list)
@@ -48,16 +50,16 @@ class RowSide:
 
 
 @dataclass(slots=True)
-class Row:
+class ApplicationObjects:
     """What one target shows. `sides` has one entry for each side that exists.
 
-    `titles` has `KIND/NAMESPACE/NAME` of the row's objects, and `deployers` that of all Flux and
-    Argo CD objects above them. The title "" stands for the configured `path`. `pairs` are the
-    sources of the row's own Flux and Argo CD objects.
+    `titles` has `KIND/NAMESPACE/NAME` of the application's objects, and `deployers` that of all
+    Flux and Argo CD objects above them. The title "" stands for the configured `path`. `pairs` are
+    the sources of the application's own Flux and Argo CD objects.
     """
 
     name: str
-    sides: list[RowSide]
+    sides: list[SideObjects]
     titles: set[str] = field(default_factory=set)
     deployers: set[str] = field(default_factory=set)
     pairs: list[SourcePair] = field(default_factory=list)
@@ -65,7 +67,7 @@ class Row:
 
     @property
     def is_unaffected(self) -> bool:
-        """Whether both sides have the same objects, and the row's own sources are unchanged."""
+        """Whether its objects and its own sources are the same on both sides."""
         if self.diagnostics or len(self.sides) < 2 or any(pair.is_affected for pair in self.pairs):
             return False
         return self.sides[0].list_definitions() == self.sides[1].list_definitions()
@@ -76,7 +78,7 @@ def is_application_title(title: str) -> bool:
     return any(title.startswith(f"{kind}/") for _, kind in _APPLICATION_TYPES)
 
 
-def list_applications(objects: Iterable[RenderedObject]) -> list[RenderedObject]:
+def list_application_manifests(objects: Iterable[RenderedObject]) -> list[RenderedObject]:
     """Return one object for each title of an application."""
     applications = {}
     for item in objects:
@@ -85,13 +87,14 @@ def list_applications(objects: Iterable[RenderedObject]) -> list[RenderedObject]
     return list(applications.values())
 
 
-def name_rows(
+def name_applications(
     applications: Sequence[RenderedObject], mask: Callable[[str], str]
 ) -> Mapping[str, str]:
-    """Return a row name for each title: the first of `NAME`, `NAMESPACE/NAME` and the title itself
-    that is unique. Applications with the same title in several clusters share a row.
+    """Map each title to the shortest unique name: `NAME`, `NAMESPACE/NAME` or the title itself.
+
+    Applications with the same title in several clusters count as one.
     """
-    if len(applications) > MAX_ROWS:
+    if len(applications) > MAX_APPLICATIONS:
         return {}
     candidates: dict[str, list[str]] = {}
     counts = Counter[str]()
@@ -99,52 +102,60 @@ def name_rows(
         forms = item.name, f"{item.namespace}/{item.name}", item.title
         candidates[item.title] = [shorten(mask(form), _MAX_NAME_LENGTH) for form in forms]
         counts.update(candidates[item.title])
-    row_names = {}
+    application_names = {}
     for title, names in candidates.items():
         unique = [name for name in names if counts[name] == 1]
-        row_names[title] = unique[0] if unique else names[-1]
-    return row_names
+        application_names[title] = unique[0] if unique else names[-1]
+    return application_names
 
 
-def divide_into_rows(
+def divide_into_applications(
     sides: Sequence[Sequence[Render]],
     rules: Sequence[Mapping[DeployerKey, ReleaseObjects]],
-    row_names: Mapping[str, str],
+    application_names: Mapping[str, str],
     listed: Iterable[str],
-) -> dict[str, Row]:
-    """Return the rows by name, with their objects. `rules` are those of each side's deployers.
+) -> dict[str, ApplicationObjects]:
+    """Return the applications by name. `rules` are those of each side's deployers.
 
-    `row_names` maps the titles of applications to rows. The names in `listed` get a row even if no
-    application has them. An object that moves between applications belongs to its new one, so it
-    doesn't show as deleted. If several define it, it belongs to the one whose definition changes.
+    `application_names` maps the titles of applications to their names. The names in `listed` get
+    an entry even if no manifest defines them. An object that moves between applications
+    belongs to its new one, so it doesn't show as deleted. If several define it, it belongs to the
+    one whose definition changes.
     """
-    rows = {}
-    for name in (CLUSTER_ROW, *sorted({*row_names.values(), *listed})):
-        rows[name] = Row(name, [RowSide() for _ in sides])
-    rows[CLUSTER_ROW].titles.add("")
+    applications = {}
+    for name in (NO_APPLICATION, *sorted({*application_names.values(), *listed})):
+        applications[name] = ApplicationObjects(name, [SideObjects() for _ in sides])
+    applications[NO_APPLICATION].titles.add("")
 
-    # Choose one row for each object. Its last definition wins, so the changed ones come last.
+    # Choose one application for each object. Its last definition wins, so the changed ones come
+    # last.
     objects = list_objects(chain(*sides), with_second_render=True)
-    row_by_key = {}
+    application_by_key = {}
     for item in (*objects, *_list_new_definitions(sides[0], sides[-1])):
-        row_by_key[item.key] = rows[_list_row_names(item, row_names)[-1]]
+        application_by_key[item.key] = applications[
+            _list_application_names(item, application_names)[-1]
+        ]
     for item in objects:
-        row_by_key[item.key].titles.add(item.title)
-        row_by_key[item.key].deployers.update(item.deployers)
+        application_by_key[item.key].titles.add(item.title)
+        application_by_key[item.key].deployers.update(item.deployers)
 
-    # Give each row its share of each side.
-    rows_by_title = _index_rows(rows.values(), with_deployers=True)
+    # Give each application its share of each side.
+    applications_by_title = _index_applications(applications.values(), with_deployers=True)
     for index, side in enumerate(sides):
         for render in side:
             for item in render.objects:
-                row_by_key[item.key].sides[index].objects.append(item)
+                application_by_key[item.key].sides[index].objects.append(item)
             for item in render.second_render:
-                row_by_key[item.key].sides[index].second_render.append(item)
+                application_by_key[item.key].sides[index].second_render.append(item)
         for (cluster, deployer), release in rules[index].items():
-            for row in rows_by_title[deployer]:
-                row.sides[index].releases.append((cluster, release))
-        _add_nested(side, {name: row.sides[index] for name, row in rows.items()}, row_names)
-    return rows
+            for application in applications_by_title[deployer]:
+                application.sides[index].releases.append((cluster, release))
+        _add_nested(
+            side,
+            {name: application.sides[index] for name, application in applications.items()},
+            application_names,
+        )
+    return applications
 
 
 def _list_new_definitions(
@@ -157,26 +168,28 @@ def _list_new_definitions(
 
 
 def _add_nested(
-    renders: Sequence[Render], sides: Mapping[str, RowSide], row_names: Mapping[str, str]
+    renders: Sequence[Render],
+    sides: Mapping[str, SideObjects],
+    application_names: Mapping[str, str],
 ) -> None:
-    """Fill in `related`, `values` and `variants` of each row's share of one side."""
+    """Fill in `related`, `values` and `variants` of each application's share of one side."""
     names_by_title = defaultdict(set)
     for item in list_objects(renders):
-        names = _list_row_names(item, row_names)
+        names = _list_application_names(item, application_names)
         names_by_title[item.title].update(names)
         for name in set(names) - {names[-1]}:
             sides[name].related.append(item)
     for render in renders:
         for item in render.variants:
-            sides[_list_row_names(item, row_names)[-1]].variants.append(item)
-        for name in names_by_title[render.source.title] or [CLUSTER_ROW]:
+            sides[_list_application_names(item, application_names)[-1]].variants.append(item)
+        for name in names_by_title[render.source.title] or [NO_APPLICATION]:
             sides[name].values += (*render.values, render.source.settings)
 
 
 def list_releases(
-    side: RowSide, objects: Iterable[RenderedObject], cluster: str
+    side: SideObjects, objects: Iterable[RenderedObject], cluster: str
 ) -> Iterator[ReleaseObjects]:
-    """Yield a row's releases in one cluster, each with its share of `objects`."""
+    """Yield an application's releases in one cluster, each with its share of `objects`."""
     groups = defaultdict[tuple[str, bool], list[RenderedObject]](list)
     for item in objects:
         groups[item.deployers[-1], item.is_in_crds].append(item)
@@ -191,47 +204,60 @@ def list_releases(
             )
 
 
-def _list_row_names(item: RenderedObject, row_names: Mapping[str, str]) -> list[str]:
-    """Return the names of the rows from the cluster's down to the object's own."""
+def _list_application_names(
+    item: RenderedObject, application_names: Mapping[str, str]
+) -> list[str]:
+    """Return the names of the applications from the cluster's down to the object's own."""
     is_application = (item.group, item.kind) in _APPLICATION_TYPES
     titles = (*item.deployers, item.title) if is_application else item.deployers
-    return [CLUSTER_ROW, *(row_names[title] for title in titles if title in row_names)]
+    return [
+        NO_APPLICATION,
+        *(application_names[title] for title in titles if title in application_names),
+    ]
 
 
-def _index_rows(rows: Iterable[Row], *, with_deployers: bool) -> Mapping[str, list[Row]]:
-    """Return by title the rows that have the object or, `with_deployers`, one that it deploys."""
-    rows_by_title = defaultdict(list)
-    for row in rows:
-        titles = row.titles | row.deployers if with_deployers else row.titles
+def _index_applications(
+    applications: Iterable[ApplicationObjects], *, with_deployers: bool
+) -> Mapping[str, list[ApplicationObjects]]:
+    """Map each title to the applications with that object, or optionally with one it deploys."""
+    applications_by_title = defaultdict(list)
+    for application in applications:
+        titles = (
+            application.titles | application.deployers if with_deployers else application.titles
+        )
         for title in titles:
-            rows_by_title[title].append(row)
-    return rows_by_title
+            applications_by_title[title].append(application)
+    return applications_by_title
 
 
-def assign_to_rows(
-    rows: Mapping[str, Row],
+def assign_to_applications(
+    applications: Mapping[str, ApplicationObjects],
     pairs: Iterable[SourcePair],
     diagnostics: Collection[Diagnostic],
     *,
     inherit: bool,
 ) -> None:
-    """Add each source and each diagnostic to the row of the object that it concerns.
+    """Add each source and each diagnostic to the application of the object that it concerns.
 
-    With `inherit`, a row also gets the diagnostics of the objects that deploy it. Use that if their
-    rows aren't shown. A listed row without objects gets all diagnostics, because it may be in any
-    of them.
+    With `inherit`, an application also gets the diagnostics of the objects that deploy it. Use that
+    if those parents aren't shown. A listed application without objects gets all diagnostics,
+    because it may be in any of them.
     """
-    own_rows = _index_rows(rows.values(), with_deployers=False)
+    own_applications = _index_applications(applications.values(), with_deployers=False)
     for pair in pairs:
-        for row in own_rows[pair.source.title] or [rows[CLUSTER_ROW]]:
-            row.pairs.append(pair)
-    rows_below = _index_rows(rows.values(), with_deployers=True) if inherit else own_rows
+        for application in own_applications[pair.source.title] or [applications[NO_APPLICATION]]:
+            application.pairs.append(pair)
+    applications_below = (
+        _index_applications(applications.values(), with_deployers=True)
+        if inherit
+        else own_applications
+    )
     for diagnostic in diagnostics:
-        index = rows_below if diagnostic.hides_objects else own_rows
-        for row in index[diagnostic.subject] or [rows[CLUSTER_ROW]]:
-            row.diagnostics.append(diagnostic)
-    for row in rows.values():
-        if not row.titles:
-            row.diagnostics += (
+        index = applications_below if diagnostic.hides_objects else own_applications
+        for application in index[diagnostic.subject] or [applications[NO_APPLICATION]]:
+            application.diagnostics.append(diagnostic)
+    for application in applications.values():
+        if not application.titles:
+            application.diagnostics += (
                 diagnostic for diagnostic in diagnostics if diagnostic.hides_objects
             )

@@ -1,7 +1,8 @@
 """Follow a change from each deployer to the deployers that it deploys.
 
-Rows are compared one by one. But what a deployer does also depends on objects of other rows: on its
-own manifest, on what that refers to, and on Namespaces and CRDs. This module decides those first.
+Applications are compared one by one. But what a deployer does also depends on objects of other
+applications: on its own manifest, on what that refers to, and on Namespaces and CRDs. This module
+decides those first.
 """
 
 from collections import defaultdict
@@ -130,8 +131,8 @@ class _Follower:
             self._changed.add(key)
             definitions = self._list_definitions(key)
             self._references += filter(_may_be_referenced, definitions)
-            # A deployer's own manifest is compared in its row, and a moved object in its new
-            # deployer's.
+            # A deployer's own manifest is compared in its application, and a moved object in its
+            # new deployer's.
             deployers = set(map(_get_deployer_key, definitions))
             if key in manifests or len(deployers) > 1:
                 self._changed_elsewhere |= deployers

@@ -1,4 +1,4 @@
-"""Compare the pairs of a target row by row, and only the rows that can change."""
+"""Compare the source pairs of a target, separately for each application that can change."""
 
 import posixpath
 from collections import defaultdict
@@ -18,13 +18,13 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.applications import (
-    CLUSTER_ROW,
-    Row,
-    assign_to_rows,
-    divide_into_rows,
-    list_applications,
+    NO_APPLICATION,
+    ApplicationObjects,
+    assign_to_applications,
+    divide_into_applications,
+    list_application_manifests,
     list_releases,
-    name_rows,
+    name_applications,
 )
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.findings import ComparedClusters
@@ -98,7 +98,7 @@ class ComparedTarget:
 
 
 @dataclass(frozen=True)
-class RowComparer:
+class ApplicationComparer:
     """Turns the pairs of a target, and the `diagnostics` about them, into its diff."""
 
     tools: AgentTools
@@ -109,32 +109,35 @@ class RowComparer:
     diagnostics: Sequence[Diagnostic]
 
     async def compare(self) -> Done:
-        """Return the target's diff, with a diff for each application that has a row."""
+        """Return the target's diff, with a diff for each application that is shown separately."""
         context, placeholders = self.target.context, self.target.placeholders
         mask = self._make_mask(placeholders)
-        rows = self._make_rows(mask)
-        affected = [row for row in rows.values() if self._is_affected(row)]
+        applications = self._make_applications(mask)
+        affected = [
+            application for application in applications.values() if self._is_affected(application)
+        ]
         shared_secrets = await self._find_shared_secrets(affected)
         input_secrets = await self._find_input_secrets()
-        diffs = dict.fromkeys(rows, UNAFFECTED)
-        for row in affected:
-            secrets = placeholders.union(input_secrets, shared_secrets.get(row.name, ()))
+        diffs = dict.fromkeys(applications, UNAFFECTED)
+        for application in affected:
+            secrets = placeholders.union(input_secrets, shared_secrets.get(application.name, ()))
             try:
                 with mask_errors(secrets):
-                    diff = await self._compare_row(row, secrets)
+                    diff = await self._compare_application(application, secrets)
             except AgentRejected as error:
-                if len(rows) == 1:
+                if len(applications) == 1:
                     raise
                 diff = Done((_NOTHING_UNRENDERED,), failure=error.message)
-            diffs[row.name] = self._add_sources(diff, row, secrets)
-        diffs = await self._clusters.add_findings(diffs, list(rows.values()), self.tools.isolation)
+            diffs[application.name] = self._add_sources(diff, application, secrets)
+        diffs = await self._clusters.add_findings(
+            diffs, list(applications.values()), self.tools.isolation
+        )
 
-        # Each application gets its own diff. The target itself has all that belongs to none of
-        # them.
-        applications = {name: diff for name, diff in diffs.items() if name != CLUSTER_ROW}
+        # The target's own diff has the objects that belong to no application.
+        separate = {name: diff for name, diff in diffs.items() if name != NO_APPLICATION}
         own = diffs[context.application]
         idle_uses = list_idle_uses(self.pairs, self.target.config, mask)
-        return replace(own, applications=applications, uses=(*own.uses, *idle_uses))
+        return replace(own, applications=separate, uses=(*own.uses, *idle_uses))
 
     @cached_property
     def _clusters(self) -> ComparedClusters:
@@ -150,60 +153,68 @@ class RowComparer:
     def _make_mask(self, secrets: Iterable[str]) -> Callable[[str], str]:
         return Secrets(get_name_patterns(self.target.context.compare), secrets).mask_text
 
-    def _make_rows(self, mask: Callable[[str], str]) -> Mapping[str, Row]:
-        """Return the rows to show: those that the inventory lists, or else all."""
+    def _make_applications(self, mask: Callable[[str], str]) -> Mapping[str, ApplicationObjects]:
+        """Return the applications to show: those that the inventory lists, or else all."""
         context, pairs = self.target.context, self.pairs
         objects = list_objects(pairs.renders)
         listed = {
             context.application,
             *(application.name for application in context.applications),
-        } - {CLUSTER_ROW}
-        row_names: Mapping[str, str] = {}
+        } - {NO_APPLICATION}
+        application_names: Mapping[str, str] = {}
         if listed:
-            applications = list_applications(objects)
-            row_names = {item.title: item.name for item in applications if item.name in listed}
+            manifests = list_application_manifests(objects)
+            application_names = {item.title: item.name for item in manifests if item.name in listed}
         elif self.target.config.application_rows:
-            # If a parent is broken, it's unknown whether its applications remain. They stay in its
-            # row.
+            # If a parent is broken, it's unknown whether its applications remain. They stay in the
+            # parent's diff.
             left_out = self.left_out.current | self.left_out.proposed
             comparable = [item for item in objects if item not in left_out]
-            row_names = name_rows(list_applications(comparable), mask)
+            application_names = name_applications(list_application_manifests(comparable), mask)
         rules = []
         if pairs.has_current:
             rules.append(self.cascade.current)
         if pairs.has_proposed:
             rules.append(self.cascade.proposed)
-        rows = divide_into_rows(pairs.sides, rules, row_names, listed)
-        assign_to_rows(rows, pairs.pairs, self.diagnostics, inherit=bool(context.application))
+        applications = divide_into_applications(pairs.sides, rules, application_names, listed)
+        assign_to_applications(
+            applications, pairs.pairs, self.diagnostics, inherit=bool(context.application)
+        )
         if context.application:
-            del rows[CLUSTER_ROW]
-        return rows
+            del applications[NO_APPLICATION]
+        return applications
 
-    def _is_affected(self, row: Row) -> bool:
-        """Return False if it's proven that the row can't change."""
-        if self.target.context.plans_all or not (self.pairs.tracks_files and row.is_unaffected):
+    def _is_affected(self, application: ApplicationObjects) -> bool:
+        """Return False if it's proven that the application can't change."""
+        if self.target.context.plans_all or not (
+            self.pairs.tracks_files and application.is_unaffected
+        ):
             return True
         if scopes := self.cascade.deleted_scopes:  # a Namespace or CRD takes its objects along
-            for item in row.sides[-1].objects:
+            for item in application.sides[-1].objects:
                 if find_scope(scopes.get(item.cluster, ()), item.identity):
                     return True
         return False
 
-    async def _find_shared_secrets(self, rows: Sequence[Row]) -> Mapping[str, Sequence[str]]:
-        """Return the secrets to mask in each row, for the rows that contain one from elsewhere.
+    async def _find_shared_secrets(
+        self, applications: Sequence[ApplicationObjects]
+    ) -> Mapping[str, Sequence[str]]:
+        """Return the secrets to mask in each application that contains one from elsewhere.
 
-        A row can get a secret from any Secret, or from a Flux or Argo CD object above it.
+        An application can get a secret from any Secret, or from a Flux or Argo CD object above it.
         """
-        row_objects: dict[str, list[KubeObject]] = {}
+        application_objects: dict[str, list[KubeObject]] = {}
         parents = set[str]()
-        for row in rows:
-            parents |= row.deployers - row.titles  # the deployers that another row shows
-            if row.name != CLUSTER_ROW:  # all other rows are nested in it
+        for application in applications:
+            parents |= (
+                application.deployers - application.titles
+            )  # the deployers that another application shows
+            if application.name != NO_APPLICATION:  # all other applications are nested in it
                 own: list[RenderedObject] = []
-                for side in row.sides:
+                for side in application.sides:
                     own += [*side.objects, *side.second_render]
-                row_objects[row.name] = _list_unique(own)
-        if not row_objects:
+                application_objects[application.name] = _list_unique(own)
+        if not application_objects:
             return {}
 
         objects, values = [], []
@@ -217,16 +228,16 @@ class RowComparer:
             for layer in render.values:
                 if render.source.title in parents or is_secret_manifest(layer):
                     values.append(layer)
-        secrets, row_names = await self.tools.isolation.run(
+        secrets, application_names = await self.tools.isolation.run(
             find_shared_secrets,
             _list_unique(objects),
             values,
-            row_objects,
+            application_objects,
             settings=self.target.context.compare,
             inputs=inputs,
             outside_git=self.target.outside_git,
         )
-        return dict.fromkeys(row_names, secrets)
+        return dict.fromkeys(application_names, secrets)
 
     @cached_property
     def _failed_pairs(self) -> list[SourcePair]:
@@ -280,16 +291,18 @@ class RowComparer:
         inputs = replace(inputs, settings={**inputs.settings, **objects})
         return await self.tools.isolation.run(list_input_secrets, inputs)
 
-    async def _compare_row(self, row: Row, secrets: frozenset[str]) -> Done:
-        """Compare a row's objects, separately for each cluster that they're deployed to."""
+    async def _compare_application(
+        self, application: ApplicationObjects, secrets: frozenset[str]
+    ) -> Done:
+        """Compare an application's objects, separately for each cluster they're deployed to."""
         names = set[str]()
-        for side in row.sides:
+        for side in application.sides:
             names.update(item.cluster for item in (*side.objects, *side.variants))
         clusters = sorted(names) or [""]  # "" is the target's own cluster
-        diffs = [await self._compare_cluster(row, cluster, secrets) for cluster in clusters]
+        diffs = [await self._compare_cluster(application, cluster, secrets) for cluster in clusters]
         result = _merge_cluster_results([diff.results[0] for diff in diffs])
 
-        diagnostics, notes = list(row.diagnostics), list[str]()
+        diagnostics, notes = list(application.diagnostics), list[str]()
         for diff in diffs:
             diagnostics += diff.diagnostics
             notes += diff.notes
@@ -302,27 +315,30 @@ class RowComparer:
         is_followed = self.target.config.follow or not changes_a_deployer(result)
         results = [result]
         if any(
-            diagnostic.hides_objects or diagnostic.is_assumption for diagnostic in row.diagnostics
+            diagnostic.hides_objects or diagnostic.is_assumption
+            for diagnostic in application.diagnostics
         ):
             # The hash would not cover what is missing.
             results = [replace(result, content_hash="", plan_key_id="")]
-        if is_unknown(row.diagnostics):
-            results.append(await self._diff_unrendered_inputs(row, result, secrets))
+        if is_unknown(application.diagnostics):
+            results.append(await self._diff_unrendered_inputs(application, result, secrets))
         return Done(
             tuple(results),
             notes=tuple(dict.fromkeys(notes)),
             diagnostics=tuple(diagnostics),
             is_fully_shown=is_followed and all(diff.is_fully_shown for diff in diffs),
-            is_input_complete=self._gives_rules_all_objects(row, diffs),
+            is_input_complete=self._gives_rules_all_objects(application, diffs),
         )
 
-    def _gives_rules_all_objects(self, row: Row, diffs: Sequence[Done]) -> bool:
-        """Return whether the input of rules has every object that the row deploys."""
+    def _gives_rules_all_objects(
+        self, application: ApplicationObjects, diffs: Sequence[Done]
+    ) -> bool:
+        """Return whether the input of rules has every object that the application deploys."""
         if any(diff.results[0].has_changes is None for diff in diffs):
             return False
         reasons = {
             diagnostic.reason
-            for diagnostic in row.diagnostics
+            for diagnostic in application.diagnostics
             if is_unknown([diagnostic])
             or diagnostic.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
         }
@@ -336,15 +352,19 @@ class RowComparer:
         )
         if not is_only_malformed_yaml or self.left_out.current:
             return False
-        return not any(pair.after.problems for pair in row.pairs if pair.after and pair.is_affected)
+        return not any(
+            pair.after.problems for pair in application.pairs if pair.after and pair.is_affected
+        )
 
-    async def _compare_cluster(self, row: Row, cluster: str, secrets: frozenset[str]) -> Done:
+    async def _compare_cluster(
+        self, application: ApplicationObjects, cluster: str, secrets: frozenset[str]
+    ) -> Done:
         pairs, target = self.pairs, self.target
         before = after = None
         if pairs.has_current:
-            before = self._select_objects(row, cluster, is_proposed=False)
+            before = self._select_objects(application, cluster, is_proposed=False)
         if pairs.has_proposed:
-            after = self._select_objects(row, cluster, is_proposed=True)
+            after = self._select_objects(application, cluster, is_proposed=True)
         diff_config = DiffConfig(
             target.context.compare,
             secrets,
@@ -352,15 +372,15 @@ class RowComparer:
             has_findings=False,
             outside_git=target.outside_git,
             without_context=self._failed_input_titles,
-            unrendered_inputs=self._unrendered_input_titles & row.titles,
+            unrendered_inputs=self._unrendered_input_titles & application.titles,
             unknown_current_hint=target.unknown_current_hint,
         )
         diff = await compare_target(self.tools, before, after, diff_config, target.context)
         result = diff.results[0]
-        self._clusters.add(cluster, row, result, before, after)
+        self._clusters.add(cluster, application, result, before, after)
         if target.links_files and after:
-            result = _attach_source_files(result, row.sides[-1].objects, cluster)
-        old, new = _list_own_releases(row, before), _list_own_releases(row, after)
+            result = _attach_source_files(result, application.sides[-1].objects, cluster)
+        old, new = _list_own_releases(application, before), _list_own_releases(application, after)
         updates = assess_chart_updates(
             old, new, result.resources, lacks_values=target.context.lacks_values
         )
@@ -374,12 +394,14 @@ class RowComparer:
             is_fully_shown=updates.is_fully_shown,
         )
 
-    def _select_objects(self, row: Row, cluster: str, *, is_proposed: bool) -> Manifests:
-        """Return one side of a row's objects in a cluster, as far as they can be compared.
+    def _select_objects(
+        self, application: ApplicationObjects, cluster: str, *, is_proposed: bool
+    ) -> Manifests:
+        """Return one side of an application's objects in a cluster, as far as they can be compared.
 
         The result's `related` has objects that aren't compared, but whose secrets must be masked.
         """
-        side, other_side = row.sides[0], row.sides[-1]
+        side, other_side = application.sides[0], application.sides[-1]
         left_out: Collection[RenderedObject] = self.left_out.current
         if is_proposed:
             side, other_side, left_out = other_side, side, self.left_out.proposed
@@ -401,7 +423,7 @@ class RowComparer:
         related = (*filterfalse(is_compared, side.objects), *overwritten, *side.related)
         has_several_sources = len(self.pairs.pairs) != 1
         is_only_an_application = has_several_sources and bool(
-            cluster or row.name or _has_others(row)
+            cluster or application.name or _has_others(application)
         )
         return Manifests(
             text,
@@ -410,7 +432,7 @@ class RowComparer:
             name=self.target.name,
             values=side.values,
             is_partial=is_only_an_application
-            or any(diagnostic.hides_objects for diagnostic in row.diagnostics),
+            or any(diagnostic.hides_objects for diagnostic in application.diagnostics),
             related=join_documents(related),
             parsed={join_documents([item]): item.value for item in (*all_objects, *side.related)},
             releases=tuple(list_releases(side, objects, cluster)),
@@ -419,16 +441,16 @@ class RowComparer:
         )
 
     async def _diff_unrendered_inputs(
-        self, row: Row, result: KindResult, secrets: frozenset[str]
+        self, application: ApplicationObjects, result: KindResult, secrets: frozenset[str]
     ) -> KindResult:
         """Return the result `unrendered`, with the changed inputs of sources with render problems.
 
         The spec of a Flux or Argo CD object isn't among them, because it's compared as an object.
         """
         subjects = {
-            diagnostic.subject for diagnostic in row.diagnostics if is_unknown([diagnostic])
+            diagnostic.subject for diagnostic in application.diagnostics if is_unknown([diagnostic])
         }
-        pairs = [pair for pair in row.pairs if pair.source.title in subjects]
+        pairs = [pair for pair in application.pairs if pair.source.title in subjects]
         secrets = secrets.union(result.unmasked.secrets if result.unmasked else ())
         inputs = self._make_changed_inputs(pairs, secrets)
         if not (inputs.roots and (inputs.files or inputs.settings)):
@@ -466,11 +488,13 @@ class RowComparer:
             generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
 
-    def _add_sources(self, diff: Done, row: Row, secrets: frozenset[str]) -> Done:
-        """Add what a row's sources read and fetch, and mask its diagnostics."""
+    def _add_sources(
+        self, diff: Done, application: ApplicationObjects, secrets: frozenset[str]
+    ) -> Done:
+        """Add what an application's sources read and fetch, and mask its diagnostics."""
         mask = self._make_mask(secrets | self.target.credentials)
         files, remotes = set[str](), []
-        for pair in row.pairs:
+        for pair in application.pairs:
             files |= pair.changed_files
             if pair.after and pair.is_affected:
                 old_remotes = pair.before.remotes if pair.before else frozenset()
@@ -480,10 +504,12 @@ class RowComparer:
                     remotes.append(replace(change, before=before, after=mask(change.after)))
         diagnostics = []
         for diagnostic in diff.diagnostics:
-            # The report's row already names the application. Without that name in the diagnostics,
-            # the report can merge those of several applications.
+            # The report's row already names the application. Without that name in the
+            # diagnostics, the report can merge those of several applications.
             subject = (
-                "" if row.name and _is_about_row(diagnostic, row) else mask(diagnostic.subject)
+                ""
+                if application.name and _is_about_application(diagnostic, application)
+                else mask(diagnostic.subject)
             )
             diagnostics.append(
                 replace(
@@ -498,28 +524,35 @@ class RowComparer:
             diagnostics=tuple(diagnostics),
             remotes=tuple(remotes),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
-            uses=tuple(list_uses(self.pairs, self.target.config, row, mask, self.target.changes)),
-            lacks_only_deployers=not diff.failure and lacks_only_deployers(row, diff.diagnostics),
+            uses=tuple(
+                list_uses(self.pairs, self.target.config, application, mask, self.target.changes)
+            ),
+            lacks_only_deployers=not diff.failure
+            and lacks_only_deployers(application, diff.diagnostics),
         )
 
 
-def _has_others(row: Row) -> bool:
-    """Return whether other rows or releases have objects that belong to the same target."""
-    has_releases = any(pair.source.deployer and not pair.source.has_manifest for pair in row.pairs)
-    return has_releases or any(side.related for side in row.sides)
+def _has_others(application: ApplicationObjects) -> bool:
+    """Return whether other applications or releases have objects that belong to the same target."""
+    has_releases = any(
+        pair.source.deployer and not pair.source.has_manifest for pair in application.pairs
+    )
+    return has_releases or any(side.related for side in application.sides)
 
 
-def _is_about_row(diagnostic: Diagnostic, row: Row) -> bool:
+def _is_about_application(diagnostic: Diagnostic, application: ApplicationObjects) -> bool:
     if diagnostic.reason in (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE):
         return False
-    return any(pair.source.title == diagnostic.subject for pair in row.pairs)
+    return any(pair.source.title == diagnostic.subject for pair in application.pairs)
 
 
-def _list_own_releases(row: Row, side: Manifests | None) -> list[ReleaseObjects]:
-    """Return the releases of the row's own sources, and not those of the rows above it."""
+def _list_own_releases(
+    application: ApplicationObjects, side: Manifests | None
+) -> list[ReleaseObjects]:
+    """Return the releases of the application's own sources, without those of its parents."""
     if side is None:
         return []
-    titles = {pair.source.title for pair in row.pairs}
+    titles = {pair.source.title for pair in application.pairs}
     return [release for release in side.releases if release.deployer in titles]
 
 

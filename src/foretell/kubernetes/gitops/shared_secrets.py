@@ -1,4 +1,4 @@
-"""Find the secrets that a row must mask, although they come from another row of the tree."""
+"""Find the secrets that an application must mask, although they come from another one."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -12,16 +12,16 @@ from foretell.secrets.names import get_name_patterns
 def find_shared_secrets(
     shared_objects: Sequence[KubeObject],
     shared_values: Any,
-    row_objects: Mapping[str, Sequence[KubeObject]],
+    application_objects: Mapping[str, Sequence[KubeObject]],
     *,
     settings: CompareSettings,
     inputs: Any,
     outside_git: Sequence[str] | None,
 ) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the secrets in the shared objects and values, and the rows that have a copy of one.
+    """Return the secrets in shared objects and values, and the applications that copy one.
 
-    The secrets are collected and indexed once. Doing so for each row would take quadratic time.
-    `inputs` has the Helm values and Flux variables of the renders that produce a Secret, and
+    The secrets are collected and indexed once. Doing so for each application would take quadratic
+    time. `inputs` has the Helm values and Flux variables of the renders that produce a Secret, and
     `outside_git` those of them that don't come from git.
     """
     names = get_name_patterns(settings)
@@ -32,8 +32,8 @@ def find_shared_secrets(
     values = sorted(shared.list_values())
     if not values:
         return [], []
-    rows_with_copy = []
-    for name, objects in row_objects.items():
+    applications_with_copy = []
+    for name, objects in application_objects.items():
         if any(shared.mask_value(item) != plain.mask_value(item) for item in objects):
-            rows_with_copy.append(name)
-    return values, rows_with_copy
+            applications_with_copy.append(name)
+    return values, applications_with_copy

@@ -1,4 +1,4 @@
-"""Say what the sources of a row do with the changed files, and which deployers can't be followed.
+"""Record how an application's sources use changed files, and which deployers can't be followed.
 
 `planning/assumptions.py` uses that to render those files by other means.
 """
@@ -11,7 +11,7 @@ from foretell.kubernetes.argocd.source import list_named_paths
 from foretell.kubernetes.argocd.translate import list_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.references import list_paths as list_flux_paths
-from foretell.kubernetes.gitops.applications import Row
+from foretell.kubernetes.gitops.applications import ApplicationObjects
 from foretell.kubernetes.gitops.incomparable import list_own_problems
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import FolderConfig
@@ -37,9 +37,13 @@ _VALUE_KEYS = (
 
 
 def list_uses(
-    pairs: SourcePairs, config: FolderConfig, row: Row, mask: Mask, changes: Changes | None
+    pairs: SourcePairs,
+    config: FolderConfig,
+    application: ApplicationObjects,
+    mask: Mask,
+    changes: Changes | None,
 ) -> Iterator[SourceUse]:
-    """Yield what each affected source of the row does with the changed files that it may read.
+    """Yield how each affected source of the application uses the changed files.
 
     A server stores them, so they're masked, except for the paths that the repository has.
     """
@@ -50,7 +54,7 @@ def list_uses(
         exists = any(os.path.lexists(root / path) for root in (changes.base, changes.head))
         return posixpath.normpath(path if exists else mask(path))
 
-    for pair in row.pairs:
+    for pair in application.pairs:
         if not pair.is_affected:
             continue
         deployer = mask(pair.source.title)
@@ -92,10 +96,12 @@ def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iter
             yield SourceUse((), mask(pair.source.title), excluded_files=excluded)
 
 
-def lacks_only_deployers(row: Row, diagnostics: Sequence[Diagnostic]) -> bool:
-    """Return whether a row is unknown only because deployers can't be followed, on either side."""
+def lacks_only_deployers(
+    application: ApplicationObjects, diagnostics: Sequence[Diagnostic]
+) -> bool:
+    """Return whether it's unknown only because deployers can't be followed, on either side."""
     blocked = set()
-    for pair in row.pairs:
+    for pair in application.pairs:
         differs = list_own_problems(pair.before, pair.after) or list_own_problems(
             pair.after, pair.before
         )

@@ -466,8 +466,12 @@ class _Walk:
                 partial(has_any_lookup_key, [_CRD_LOOKUP_KEY]), self._entries, _Need.APIS
             )
         if self._context.needs_all_objects:
-            rows = {_find_row(entry) for entry in self._entries if entry.key in self._affected}
-            keys = (entry.key for entry in self._entries if _find_row(entry) in rows)
+            applications = {
+                _find_application(entry) for entry in self._entries if entry.key in self._affected
+            }
+            keys = (
+                entry.key for entry in self._entries if _find_application(entry) in applications
+            )
             self._mark_needed(keys, _Need.RULES)
         skipped = {entry.source.cluster for entry in self._list_skipped()}
         for cluster in sorted(skipped & {item.cluster for item in changed}):
@@ -824,8 +828,8 @@ def _may_need_project(before: Iterable[RenderedObject], changed: Iterable[Render
     return False
 
 
-def _find_row(entry: _Entry) -> str:
-    """Return the title of the application whose row has the entry's objects, or ""."""
+def _find_application(entry: _Entry) -> str:
+    """Return the title of the application that has the entry's objects, or ""."""
     if entry.side.context.config.application_rows:
         for title in reversed(entry.source.deployers):
             if is_application_title(title):

@@ -10,7 +10,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.helm.chart import Chart, read_chart
 from foretell.kubernetes.helm.config import CONFIG
 from foretell.kubernetes.helm.render import make_helm_inputs, read_values_file
-from tests.support.kubernetes.findings import compare_row, make
+from tests.support.kubernetes.findings import compare_application, make
 
 FILES = {
     "Chart.yaml": "{name: shop, dependencies: [{name: redis, alias: cache, condition: cache.on}]}",
@@ -34,9 +34,9 @@ def check(root: Path, before: str, after: str, *, has_effect: bool = True) -> li
         inputs = make_helm_inputs(CONFIG.read({"chart": "."}), chart, "shop", files)
         sides.append([ReleaseObjects(HELM, charts=(inputs.describe_chart(),))])
     objects = [make("v1/ConfigMap", "shop")] if has_effect else []
-    row = compare_row([], objects, current_releases=sides[0], releases=sides[1])
-    assert row.changes_deployers or not run_checks(ClusterInput([row]))
-    return [finding.message for finding in run_checks(ClusterInput([row])).get("", ())]
+    application = compare_application([], objects, current_releases=sides[0], releases=sides[1])
+    assert application.changes_deployers or not run_checks(ClusterInput([application]))
+    return [finding.message for finding in run_checks(ClusterInput([application])).get("", ())]
 
 
 @pytest.mark.parametrize(

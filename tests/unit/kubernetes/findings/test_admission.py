@@ -8,7 +8,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from tests.support.kubernetes.findings import compare_row, find, make, summarize
+from tests.support.kubernetes.findings import compare_application, find, make, summarize
 
 API, EDGE, BREAKS = "gateway.networking.k8s.io/v1", {"namespace": "edge"}, ["breaks not-permitted"]
 NAMESPACE = make("v1/Namespace", "app", {"labels": {"tier": "public"}})
@@ -82,8 +82,8 @@ def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
 )
 def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
     release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), deployer="Application/shop")
-    row = compare_row([], [added], releases=[release])
-    cluster = ClusterInput([row], argo_objects=[project("app", **spec), application()])
+    compared = compare_application([], [added], releases=[release])
+    cluster = ClusterInput([compared], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected
 
 

@@ -19,7 +19,7 @@ from foretell.model.finding import Check, Severity
 from foretell.system.reads import Changes
 from foretell.system.sandbox import CopyingIsolation
 from foretell.text.nested import FieldPath, replace_at
-from tests.support.kubernetes.findings import compare_row, make, service, workload
+from tests.support.kubernetes.findings import compare_application, make, service, workload
 from tests.support.kubernetes.lookups import list_unreliable_checks
 
 POD = ("spec", "template")
@@ -149,6 +149,8 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
 def test_a_new_check_gets_the_objects_that_it_declares(
     declared: Sequence[lookups.Lookup], missed: list[str]
 ) -> None:
-    cluster = ClusterInput([compare_row([API, QUEUE], [API, QUEUE | {"spec": {"size": 2}}])])
+    cluster = ClusterInput(
+        [compare_application([API, QUEUE], [API, QUEUE | {"spec": {"size": 2}}])]
+    )
 
     assert list_unreliable_checks(cluster, [CheckEntry(check_queue_size, declared)]) == missed

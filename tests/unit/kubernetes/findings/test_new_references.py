@@ -8,7 +8,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import run_checks
-from tests.support.kubernetes.findings import compare_row, find, make, summarize, workload
+from tests.support.kubernetes.findings import compare_application, find, make, summarize, workload
 from tests.support.kubernetes.references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 
 NOTE, BREAKS = ["note missing-object"], ["breaks missing-object"]
@@ -52,9 +52,11 @@ def test_new_reference(existing: list[KubeObject], added: KubeObject, expected: 
 @pytest.mark.parametrize(("has_render_problems", "expected"), [(False, BREAKS), (True, NOTE)])
 def test_new_dependency(has_render_problems: bool, expected: list[str]) -> None:
     releases = [ReleaseObjects(DeployerRules(DeployTool.FLUX))]
-    row = compare_row([flux("shop")], [flux("shop", "queue")], releases=releases)
+    application = compare_application([flux("shop")], [flux("shop", "queue")], releases=releases)
     assert (
-        summarize(run_checks(ClusterInput([row], has_render_problems=has_render_problems))[""])
+        summarize(
+            run_checks(ClusterInput([application], has_render_problems=has_render_problems))[""]
+        )
         == expected
     )
 

@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_k
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from tests.support.kubernetes.findings import compare_row, make, summarize
+from tests.support.kubernetes.findings import compare_application, make, summarize
 
 ARGO, FLUX = DeployerRules(DeployTool.ARGO_CD), DeployerRules(DeployTool.FLUX)
 HOOK, WEIGHT, WAVE = "helm.sh/hook", "helm.sh/hook-weight", "argocd.argoproj.io/sync-wave"
@@ -26,8 +26,8 @@ CRD = make(
 def check(
     before: Sequence[KubeObject], after: Sequence[KubeObject], *releases: ReleaseObjects
 ) -> list[str]:
-    row = compare_row(before, after, releases=releases, current_releases=releases)
-    return summarize(run_checks(ClusterInput([row])).get("", ()))
+    application = compare_application(before, after, releases=releases, current_releases=releases)
+    return summarize(run_checks(ClusterInput([application])).get("", ()))
 
 
 def owning(

@@ -12,7 +12,7 @@ from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import CompareSettings
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import (
-    compare_row,
+    compare_application,
     find,
     make,
     service,
@@ -237,13 +237,20 @@ def test_unrendered_source_may_have_the_object() -> None:
     ]
 
 
-def test_row_that_removes_the_object_gets_the_finding() -> None:
-    rows = [compare_row([], [SECRET], name="first"), compare_row([CONFIG], [], name="second")]
-    cluster = ClusterInput(rows, related_objects=[reader(metadata={"namespace": "app"})])
+def test_application_that_removes_the_object_gets_the_finding() -> None:
+    applications = [
+        compare_application([], [SECRET], name="first"),
+        compare_application([CONFIG], [], name="second"),
+    ]
+    cluster = ClusterInput(applications, related_objects=[reader(metadata={"namespace": "app"})])
     assert {name: summarize(items) for name, items in run_checks(cluster).items()} == {
         "second": [MISSING]
     }
-    assert not run_checks(replace(cluster, rows=[*rows, compare_row([], [CONFIG], name="third")]))
+    assert not run_checks(
+        replace(
+            cluster, applications=[*applications, compare_application([], [CONFIG], name="third")]
+        )
+    )
 
 
 @pytest.mark.parametrize(

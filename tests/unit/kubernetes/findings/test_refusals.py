@@ -8,7 +8,7 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedRow
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import Action, ChangeValues, ResourceChange, Unmasked
@@ -89,8 +89,8 @@ def test_release_that_helm_cannot_store() -> None:
     ]
     changes = [ResourceChange("ConfigMap", "d", Action.ADD)]  # comparing that much noise is slow
     unmasked = Unmasked(objects[:3], objects, (ChangeValues("d", "", [], objects[3:]),))
-    row = ComparedRow(changes, unmasked, releases=[ReleaseObjects(HELM)])
-    assert summarize(run_checks(ClusterInput([row]))[""]) == ["fails too-large"]
+    application = ComparedApplication(changes, unmasked, releases=[ReleaseObjects(HELM)])
+    assert summarize(run_checks(ClusterInput([application]))[""]) == ["fails too-large"]
 
 
 @pytest.mark.parametrize(

@@ -256,7 +256,7 @@ def _list_rival_services(
             prunes_first = (
                 service.release and service.release.deployer_rules.tool is DeployTool.ARGO_CD
             )
-            is_pruned_later = other.row is service.row and not prunes_first
+            is_pruned_later = other.application is service.application and not prunes_first
             remains = other.identity in cluster.after.objects or is_pruned_later
             if remains and list_allocations(other) & list_allocations(service):
                 rivals.append(other)

@@ -137,8 +137,10 @@ class _ResultReader:
                 item.check in (Check.REMOVED_API, Check.UNKNOWN_KIND) for item in known
             )
             if skip_reason and candidate.facts and not is_refused:
-                row = candidate.after.row
-                unchecked[row.name if row else "", skip_reason].append(candidate.after)
+                application = candidate.after.application
+                unchecked[application.name if application else "", skip_reason].append(
+                    candidate.after
+                )
         for (_, skip_reason), items in unchecked.items():
             yield report_unchecked(skip_reason, items)
         if policies := list(filter(depends_on_user, self.cluster.after.list_kind(POLICY))):
