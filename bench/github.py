@@ -41,8 +41,8 @@ from foretell.model.plan import (
 from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
+from foretell.report.change_groups import group_by_changes
 from foretell.report.diff_groups import group_diffs
-from foretell.report.edits import group_edits
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.server.store.postgres import open_database
 from foretell.system.http import HttpClient, HttpOptions
@@ -84,7 +84,7 @@ def _write_comment(report: PlanReport) -> None:
 
 
 def _group_and_hash(report: PlanReport) -> None:
-    for group in group_diffs(group_edits(report.targets)):
+    for group in group_diffs(group_by_changes(report.targets)):
         hashlib.sha256(group.diff.encode()).digest()
 
 

@@ -103,7 +103,7 @@ async def photograph_pages(data_dir: Path) -> None:
         await page.emulate_media(color_scheme="dark")
         await page.get_by_role("link", name="limits.memory").first.click()
         await page.get_by_text("needs the admin role").click()
-        await page.screenshot(path=ASSETS / "page-edit.png")
+        await page.screenshot(path=ASSETS / "page-change-group.png")
 
 
 def plan_fleet(folder: Path) -> str:

@@ -14,9 +14,9 @@ from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scal
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
+from foretell.report.change_groups import has_render_finding
 from foretell.report.destinations import Destinations, format_code
 from foretell.report.diagnostics import explain_diagnostic, list_open_diagnostics
-from foretell.report.edits import has_render_finding
 from foretell.report.findings import (
     LOSES_DATA,
     FindingLine,

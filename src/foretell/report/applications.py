@@ -8,8 +8,8 @@ from foretell.model.commit import ChangedFile
 from foretell.model.result import Effect, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
+from foretell.report.change_groups import ChangeGroup
 from foretell.report.destinations import Destinations
-from foretell.report.edits import Edit
 from foretell.report.updates import (
     Update,
     list_chart_updates,
@@ -94,17 +94,17 @@ class ApplicationChange:
 
 
 def list_applications(
-    edits: Sequence[Edit], destinations: Destinations, files: Sequence[ChangedFile] = ()
+    groups: Sequence[ChangeGroup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[ApplicationChange]:
     """Return the applications that change, those with the most dangerous change first."""
     applications: dict[str, ApplicationChange] = {}
     seen = set[tuple[str, int]]()
     files = [file for file in files if file.charts]
-    for edit in (edit for edit in edits if edit.category is TargetCategory.CHANGED):
-        significant = set(map(id, edit.significant_changes))
-        objects = [entry.change for entry in edit.changes if entry.change.is_object]
-        changes: Sequence[ResourceChange | None] = objects or edit.significant_changes or [None]
-        for rollup in edit.targets:
+    for group in (group for group in groups if group.category is TargetCategory.CHANGED):
+        significant = set(map(id, group.significant_changes))
+        objects = [entry.change for entry in group.changes if entry.change.is_object]
+        changes: Sequence[ResourceChange | None] = objects or group.significant_changes or [None]
+        for rollup in group.targets:
             for change in changes:
                 name = destinations.name_application(rollup, change)
                 application = applications.setdefault(name, ApplicationChange(name))

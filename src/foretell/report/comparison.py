@@ -16,10 +16,10 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import Summary, describe_changes, summarize
 from foretell.model.verdict import evaluate_findings
+from foretell.report.change_groups import ChangeGroup, count_images, group_by_changes
 from foretell.report.destinations import Destinations
 from foretell.report.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
-from foretell.report.edits import Edit, count_images, group_edits
 from foretell.report.findings import FindingLine, list_finding_lines
 from foretell.report.rows import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
@@ -39,8 +39,8 @@ class TargetReport:
         return summarize([self.target])
 
     @cached_property
-    def edits(self) -> tuple[Edit, ...]:
-        return group_edits([self.target])
+    def groups(self) -> tuple[ChangeGroup, ...]:
+        return group_by_changes([self.target])
 
     @property
     def finding_lines(self) -> list[FindingLine]:
@@ -59,7 +59,7 @@ class TargetReport:
 
     def list_diffs(self) -> list[DiffGroup]:
         """Return the diffs, the most dangerous first, with repeated changes collapsed."""
-        return [replace(group, target_names=()) for group in group_diffs(self.edits)]
+        return [replace(group, target_names=()) for group in group_diffs(self.groups)]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
         """Return the first `limit` warnings, followed by counts of what the report doesn't show.
@@ -82,7 +82,7 @@ class TargetReport:
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,
-            "images": list(count_images(self.edits)),
+            "images": list(count_images(self.groups)),
             "changes": [make_change_document(item, full=full) for item in self.target.resources],
             "summary": {
                 **counts,

@@ -17,7 +17,7 @@ from foretell.model.impact import (
 )
 from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
-from foretell.report.edits import Edit, SharedChange, is_blocked, list_shared_changes
+from foretell.report.change_groups import ChangeGroup, SharedChange, is_blocked, list_shared_changes
 from foretell.report.hunks import sort_hunks
 from foretell.report.updates import find_new_versions
 from foretell.report.versions import (
@@ -94,7 +94,10 @@ class _RankedChange:
 
 
 def group_diffs(
-    edits: Sequence[Edit], *, is_brief: bool = False, omitted: Container[SharedChange] = ()
+    change_groups: Sequence[ChangeGroup],
+    *,
+    is_brief: bool = False,
+    omitted: Container[SharedChange] = (),
 ) -> list[DiffGroup]:
     """Return each distinct change once, the most dangerous first.
 
@@ -103,7 +106,7 @@ def group_diffs(
     """
     entries_by_key: dict[Hashable, list[_RankedChange]] = {}
     api_versions: dict[str, set[str]] = {}
-    for entry in _rank_changes(edits, omitted):
+    for entry in _rank_changes(change_groups, omitted):
         key: Hashable = (entry.target_names, entry.rank, _make_similarity_key(entry))
         if is_brief and entry.change.plan_text and entry.change.is_object_update:
             key = entry.rank, entry.change.tags, _list_planned_lines(entry.change)
@@ -139,16 +142,16 @@ def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
 
 
 def _rank_changes(
-    edits: Sequence[Edit], omitted: Container[SharedChange]
+    groups: Sequence[ChangeGroup], omitted: Container[SharedChange]
 ) -> Iterator[_RankedChange]:
     """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
-    originals = [original for original in list_shared_changes(edits) if original.change.diff]
+    originals = [original for original in list_shared_changes(groups) if original.change.diff]
     versions = find_new_versions(original.change for original in originals)
     unblocked_changes = {
         original
-        for edit in edits
-        if edit.category is TargetCategory.CHANGED and not is_blocked(edit.targets[0])
-        for original in edit.changes
+        for group in groups
+        if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0])
+        for original in group.changes
     }
     for original in (original for original in originals if original not in omitted):
         change = original.change

@@ -58,11 +58,10 @@ from foretell.model.summary import (
     PushChanges,
     ResourceCounts,
     Summary,
-    TargetCategory,
 )
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
-from foretell.report.edits import Edit, SharedChange, count_images, group_edits
+from foretell.report.change_groups import ChangeGroup, SharedChange, count_images, group_by_changes
 from foretell.report.headline import Headline
 from foretell.report.layout import ReportLayout
 from foretell.text.diff.fields import FieldChange
@@ -317,7 +316,7 @@ class PushChangesDocument(Document, kw_only=True):
     same: int
 
 
-class EditChangeDocument(Document, kw_only=True):
+class GroupChangeDocument(Document, kw_only=True):
     """The change to one object. Two plans have the same `digest` only for an identical change."""
 
     digest: str
@@ -327,19 +326,15 @@ class EditChangeDocument(Document, kw_only=True):
     impact: Impact
 
 
-class EditDocument(Document, kw_only=True):
+class ChangeGroupDocument(Document, kw_only=True):
     """A set of changes, and the ids of the targets that get it.
 
-    `special` has all of its changes, and `missing` is always empty. `isCommon` marks the edit that
-    changes the most targets. `digest` is equal in another plan only if the same targets get the
-    same content.
+    `digest` is equal in another plan only if the same targets get the same content.
     """
 
     digest: str
     title: str
-    is_common: bool = False
-    special: tuple[EditChangeDocument, ...] = ()
-    missing: tuple[EditChangeDocument, ...] = ()
+    changes: tuple[GroupChangeDocument, ...] = ()
     targets: tuple[Id, ...]
 
 
@@ -370,10 +365,10 @@ class PlanDocument(Document, kw_only=True):
     """A plan. `summary` is null and `targets` is empty while it's computing.
 
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
-    `edits` groups the targets of a completed plan by their changes, the most dangerous first.
-    `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`.
-    `terraformPlans` lists the unfinished TerraformPlans whose hash matches a result. It's null if
-    the server can't read the cluster.
+    `changeGroups` groups the targets of a completed plan by their changes, the most dangerous
+    first. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`. `terraformPlans`
+    lists the unfinished TerraformPlans whose hash matches a result. It's null if the server can't
+    read the cluster.
 
     A completed plan has the report's first line as `headline`, the check's `conclusion` and the
     `risk`. `foretell plan --local` and a server's plan of a whole repository also set
@@ -396,7 +391,7 @@ class PlanDocument(Document, kw_only=True):
     summary: SummaryDocument | None
     last_push: PushChangesDocument | None = None
     images: tuple[str, ...] = ()
-    edits: tuple[EditDocument, ...] = ()
+    change_groups: tuple[ChangeGroupDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
     terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
@@ -494,9 +489,7 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
     """Return the document of a plan."""
     if report.status is PlanStatus.COMPUTING:  # RFC 0004, "Async response"
         report = replace(report, summary=None, targets=())
-    edits = group_edits(report.targets) if report.status is PlanStatus.COMPLETED else ()
-    changed = (edit for edit in edits if edit.category is TargetCategory.CHANGED)
-    largest = max(changed, key=lambda edit: len(edit.targets), default=None)
+    groups = group_by_changes(report.targets) if report.status is PlanStatus.COMPLETED else ()
     return PlanDocument(
         id=report.id,
         status=report.status,
@@ -515,8 +508,8 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
         expires_at=report.expires_at,
         summary=_make_summary_document(report.summary),
         last_push=_make_push_document(report.push),
-        images=tuple(count_images(edits)),
-        edits=tuple(_make_edit_document(edit, is_largest=edit is largest) for edit in edits),
+        images=tuple(count_images(groups)),
+        change_groups=tuple(map(_make_group_document, groups)),
         targets=tuple(make_target_document(target, mode) for target in report.targets),
     )
 
@@ -553,19 +546,18 @@ def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> 
     )
 
 
-def _make_edit_document(edit: Edit, *, is_largest: bool) -> EditDocument:
-    return EditDocument(
-        digest=edit.digest,
-        title=edit.title,
-        is_common=is_largest,
-        special=tuple(map(_make_edit_change_document, edit.changes)),
-        targets=tuple(rollup.target.id for rollup in edit.targets),
+def _make_group_document(group: ChangeGroup) -> ChangeGroupDocument:
+    return ChangeGroupDocument(
+        digest=group.digest,
+        title=group.title,
+        changes=tuple(map(_make_group_change_document, group.changes)),
+        targets=tuple(rollup.target.id for rollup in group.targets),
     )
 
 
-def _make_edit_change_document(shared_change: SharedChange) -> EditChangeDocument:
+def _make_group_change_document(shared_change: SharedChange) -> GroupChangeDocument:
     change = shared_change.change
-    return EditChangeDocument(
+    return GroupChangeDocument(
         digest=shared_change.digest,
         kind=change.kind,
         name=change.name,
@@ -830,7 +822,7 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
 
 def has_current_keys(body: bytes) -> bool:
     """Return False for an encoded plan that was stored before its keys were renamed (ADR 59)."""
-    return b'"diagnostics":' in body  # quotes inside a JSON string are escaped, so this is a key
+    return b'"changeGroups":' in body  # quotes inside a JSON string are escaped, so this is a key
 
 
 def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) -> bytes:

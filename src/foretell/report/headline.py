@@ -27,6 +27,7 @@ from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
 from foretell.report.alerts import loses_data
 from foretell.report.applications import ApplicationChange
+from foretell.report.change_groups import fails_on_assumption, has_render_finding, is_unknown
 from foretell.report.destinations import (
     Destinations,
     format_code,
@@ -36,7 +37,6 @@ from foretell.report.destinations import (
     quote_name,
 )
 from foretell.report.diagnostics import name_cause
-from foretell.report.edits import fails_on_assumption, has_render_finding, is_unknown
 from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.report.sentences import format_update, is_named_by, name_field
 from foretell.report.updates import Update, find_new_versions, list_other_fields
@@ -459,7 +459,7 @@ class _Writer:
 
     def _describe_one_field(self) -> Headline | None:
         """Return "orders: replicas 2 → 3 on prod" if that is all, or None."""
-        edits = set()
+        groups = set()
         for change in (x for item in self._applications for x in item.significant_changes):
             if change.effect is not Effect.UPDATED or not change.fields:
                 return None
@@ -467,10 +467,10 @@ class _Writer:
                 old, new = shorten_value(field.old), shorten_value(field.new)
                 if field.action is not FieldAction.MODIFY or field.text_line or old == new:
                     return None
-                edits.add((name_field(field.path), old, new))
-        if len(edits) != 1:
+                groups.add((name_field(field.path), old, new))
+        if len(groups) != 1:
             return None
-        name, old, new = edits.pop()
+        name, old, new = groups.pop()
         if old is None or new is None:
             return None
         subject, _, targets = self._describe_subject(self._applications)

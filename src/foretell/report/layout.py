@@ -19,9 +19,14 @@ from foretell.model.summary import TargetCategory, describe_changes
 from foretell.report.alerts import list_alerts, list_preexisting_facts, loses_data
 from foretell.report.applications import list_applications
 from foretell.report.baselines import describe_baselines
+from foretell.report.change_groups import (
+    SharedChange,
+    describe_inputs,
+    group_by_changes,
+    list_shared_changes,
+)
 from foretell.report.destinations import Destinations, Scopes, is_stack, quote_name
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.edits import SharedChange, describe_inputs, group_edits, list_shared_changes
 from foretell.report.files import describe_files, list_commit_notices
 from foretell.report.findings import (
     RESTARTS,
@@ -71,7 +76,7 @@ class ReportLayout:
 
     Attributes:
         targets: The targets that the commit affects.
-        edits: Their change groups.
+        groups: Their change groups.
         undeployed: The change groups of the targets that only lag behind the target branch.
     """
 
@@ -79,15 +84,15 @@ class ReportLayout:
         self.report = report
         affected = select_affected(report.targets)
         self.targets = [rollup for rollup in affected if not rollup.is_undeployed]
-        self.undeployed = group_edits([rollup for rollup in affected if rollup.is_undeployed])
+        self.undeployed = group_by_changes([rollup for rollup in affected if rollup.is_undeployed])
         self.destinations = Destinations(
             report.targets, report.title if len(report.plans) == 1 else ""
         )
-        self.edits = group_edits(self.targets)
-        self._applications = list_applications(self.edits, self.destinations, report.files)
+        self.groups = group_by_changes(self.targets)
+        self._applications = list_applications(self.groups, self.destinations, report.files)
         self._removed = {item.name for item in self._applications if item.is_removed}
         self._versions = find_new_versions(
-            entry.change for entry in list_shared_changes(self.edits)
+            entry.change for entry in list_shared_changes(self.groups)
         )
         self.headline = write_headline(report, self.destinations, self._applications)
 
@@ -125,13 +130,13 @@ class ReportLayout:
 
     def _list_notices(self) -> list[FindingLine]:
         lines = []
-        for edit in self.edits:
-            first = edit.targets[0]
+        for group in self.groups:
+            first = group.targets[0]
             has_message = any(agent.invocation.message for agent in first.agents)
             is_unexplained = first.has_changes is None and not (has_message or first.diagnostics)
             if is_unexplained or not first.settled:
                 severity = Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE
-                text = f" on {self.destinations.describe(edit.targets)}"
+                text = f" on {self.destinations.describe(group.targets)}"
                 lines.append(
                     FindingLine(severity, describe_changes(first), text, describe_inputs(first))
                 )
@@ -167,12 +172,12 @@ class ReportLayout:
         """A row for each distinct change that no alert has, the most dangerous first."""
         targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
         ranks: dict[Predicate, float] = {}
-        for edit in self.edits:
-            if edit.category is not TargetCategory.CHANGED:
+        for group in self.groups:
+            if group.category is not TargetCategory.CHANGED:
                 continue
-            for change, fact in edit.facts:
+            for change, fact in group.facts:
                 if not (_is_only_a_name(change) or is_destructive(change)):
-                    targets_by_fact[fact.subject, fact.predicate] += edit.targets
+                    targets_by_fact[fact.subject, fact.predicate] += group.targets
                     ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
 
         # Objects share a row if the same happens to them in the same destinations.
@@ -296,7 +301,7 @@ class ReportLayout:
     def _followers(self) -> set[SharedChange]:
         """The changes that only follow a version. One counted line stands for them."""
         followers = set()
-        for entry in list_shared_changes(self.edits):
+        for entry in list_shared_changes(self.groups):
             change = entry.change
             if change.kind in DEPLOYER_KINDS or change.plan_text:
                 continue  # a comment shows where a version is set, and all that Terraform shows
@@ -308,9 +313,9 @@ class ReportLayout:
     @cached_property
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
-        changes = list_shared_changes(self.edits)
+        changes = list_shared_changes(self.groups)
         omitted = self._followers.union(entry for entry in changes if _is_only_a_name(entry.change))
-        groups = group_diffs(self.edits, is_brief=True, omitted=omitted)
+        groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
         titles = [self._name_diff(group) for group in groups]
         title_counts = Counter(titles)
         diffs = []
@@ -325,7 +330,7 @@ class ReportLayout:
     @property
     def diffs_show_all_values(self) -> bool:
         """False if a change has no diff."""
-        changes = (change for edit in self.edits for change in edit.significant_changes)
+        changes = (change for group in self.groups for change in group.significant_changes)
         return all(change.diff for change in changes)
 
     def _name_diff(self, group: DiffGroup) -> str:

@@ -1,7 +1,7 @@
 """The tables and highlights of a report, and what its rules say, for all output formats.
 
 The terminal output, HTML pages, pull request comments, checks and `foretell diff` all use them. To
-add a column, add an entry to `TARGET_COLUMNS`, `EDIT_COLUMNS` or `CHANGE_COLUMNS`.
+add a column, add an entry to `TARGET_COLUMNS`, `GROUP_COLUMNS` or `CHANGE_COLUMNS`.
 """
 
 from collections import Counter
@@ -33,8 +33,8 @@ from foretell.model.summary import (
     format_target_name,
 )
 from foretell.model.verdict import Denial, VerdictStatus
-from foretell.report.edits import (
-    Edit,
+from foretell.report.change_groups import (
+    ChangeGroup,
     count_artifacts,
     count_images,
     describe_inputs,
@@ -168,37 +168,37 @@ def list_target_columns(targets: Iterable[TargetRollup]) -> tuple[Column[TargetR
     return (Column("Deployment", lambda row: Cell([CellPart(row.deployment)])), *TARGET_COLUMNS)
 
 
-def _make_edit_details_cell(edit: Edit) -> Cell:
-    """Return a cell with the edit's title and its number of violations."""
+def _make_group_details_cell(group: ChangeGroup) -> Cell:
+    """Return a cell with the change group's title and its number of violations."""
     # Without changes or a message, the title would only repeat the Changes column.
-    first = edit.targets[0]
+    first = group.targets[0]
     has_title = (
-        edit.category is TargetCategory.CHANGED
+        group.category is TargetCategory.CHANGED
         or explain_missing_result(first)
         or describe_inputs(first)
     )
-    title = [CellPart(edit.title, Style.SENTENCE)] if has_title else []
+    title = [CellPart(group.title, Style.SENTENCE)] if has_title else []
     return Cell([*title, *_list_alerts(first)])
 
 
-def _make_edit_targets_cell(edit: Edit) -> Cell:
-    first, *others = edit.targets
+def _make_group_targets_cell(group: ChangeGroup) -> Cell:
+    first, *others = group.targets
     return Cell(
         [CellPart(format_target_name(first), note=f"and {len(others)} more" if others else "")]
     )
 
 
-EDIT_COLUMNS: tuple[Column[Edit], ...] = (
-    Column("Targets", _make_edit_targets_cell),
+GROUP_COLUMNS: tuple[Column[ChangeGroup], ...] = (
+    Column("Targets", _make_group_targets_cell),
     Column(
         "Changes",
-        lambda edit: Cell(
-            [CellPart(describe_changes(edit.targets[0]), Style.VERBATIM)], edit.category
+        lambda group: Cell(
+            [CellPart(describe_changes(group.targets[0]), Style.VERBATIM)], group.category
         ),
     ),
-    Column("Details", _make_edit_details_cell),
+    Column("Details", _make_group_details_cell),
 )
-"""The columns of the table that has a row for each edit."""
+"""The columns of the table that has a row for each change group."""
 
 
 class ChangeRow(NamedTuple):
@@ -354,7 +354,7 @@ def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
 
 
 def list_highlights(
-    edits: Sequence[Edit], charts: Counter[str] | None = None
+    groups: Sequence[ChangeGroup], charts: Counter[str] | None = None
 ) -> dict[str, list[CellPart]]:
     """Return the replaced objects and the new images for the top of a report, by list title.
 
@@ -362,10 +362,12 @@ def list_highlights(
     """
     replaced = (
         CellPart(change.title, Style.NAME, ", ".join(change.tags))
-        for change in sorted((item.change for item in list_shared_changes(edits)), key=rank_by_risk)
+        for change in sorted(
+            (item.change for item in list_shared_changes(groups)), key=rank_by_risk
+        )
         if change.action is Action.REPLACE
     )
-    has_one_target = sum(len(edit.targets) for edit in edits) == 1
+    has_one_target = sum(len(group.targets) for group in groups) == 1
 
     def list_versions(counts: Counter[str]) -> list[CellPart]:
         return [
@@ -373,17 +375,17 @@ def list_highlights(
             for text, count in counts.most_common()
         ]
 
-    images = count_images(edits)
+    images = count_images(groups)
     possible_images = [
         CellPart(image, Style.NAME, "in a changed input")
-        for image in list_possible_images(edits)
+        for image in list_possible_images(groups)
         if image not in images
     ]
     lists = {
         "Replaced": list(dict.fromkeys(replaced)),
         "Images": [*list_versions(images), *possible_images],
         "Charts": list_versions(charts or Counter()),
-        "OCI artifacts": [] if charts is None else list_versions(count_artifacts(edits)),
+        "OCI artifacts": [] if charts is None else list_versions(count_artifacts(groups)),
     }
     return {title: limit_parts(parts, MAX_HIGHLIGHTS) for title, parts in lists.items() if parts}
 

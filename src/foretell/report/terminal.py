@@ -10,12 +10,12 @@ from rich.text import Text
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.report.approvals import APPROVALS, list_approvals
-from foretell.report.diff_groups import DiffGroup
-from foretell.report.diff_lines import DiffLine, format_diff_lines
-from foretell.report.edits import (
-    Edit,
+from foretell.report.change_groups import (
+    ChangeGroup,
     count_charts,
 )
+from foretell.report.diff_groups import DiffGroup
+from foretell.report.diff_lines import DiffLine, format_diff_lines
 from foretell.report.findings import FindingLine
 from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.rows import (
@@ -144,9 +144,9 @@ def _print_approvals(console: Console, approvals: Sequence[tuple[str, str]]) -> 
         console.print(Text(f"  {escape_invisible(name)}: {approval}"))
 
 
-def print_highlights(console: Console, edits: Sequence[Edit]) -> None:
+def print_highlights(console: Console, groups: Sequence[ChangeGroup]) -> None:
     """Print the lists of replaced resources, new images and new versions of charts."""
-    for title, items in list_highlights(edits, count_charts(edits)).items():
+    for title, items in list_highlights(groups, count_charts(groups)).items():
         console.print(Text(title, style="bold"))
         console.print(Text("".join(f"  {escape_invisible(str(item))}\n" for item in items)))
 

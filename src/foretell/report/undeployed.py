@@ -4,14 +4,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.finding import Severity
+from foretell.report.change_groups import UNDEPLOYED, ChangeGroup
 from foretell.report.destinations import Destinations
 from foretell.report.diagnostics import list_open_diagnostics
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.edits import UNDEPLOYED, Edit
 from foretell.report.findings import FindingLine
 
 
-def list_undeployed_notes(groups: Sequence[Edit], destinations: Destinations) -> list[FindingLine]:
+def list_undeployed_notes(
+    groups: Sequence[ChangeGroup], destinations: Destinations
+) -> list[FindingLine]:
     """Return a line for each change group, with its main change or the reason why it has none."""
     lines = []
     for group in groups:
@@ -29,7 +31,7 @@ def list_undeployed_notes(groups: Sequence[Edit], destinations: Destinations) ->
     return lines
 
 
-def list_undeployed_diffs(groups: Sequence[Edit]) -> list[DiffGroup]:
+def list_undeployed_diffs(groups: Sequence[ChangeGroup]) -> list[DiffGroup]:
     """Return the diffs of the change groups, labeled and collapsed."""
     return [
         replace(diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", is_collapsed=True)

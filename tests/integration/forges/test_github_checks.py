@@ -468,7 +468,7 @@ async def test_comment_and_checks_link_to_the_page(harness: ReporterHarness) -> 
     page = f"https://ft.example.com/w/team/api/plans/{plan.id}"
     assert f"]({page})" in harness.comments[0]
     assert [check.details_url for check in harness.fake.checks.values()] == [
-        f"{page}?edit={row.id}"
+        f"{page}?group={row.id}"
     ]
 
 

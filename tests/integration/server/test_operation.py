@@ -73,7 +73,7 @@ async def test_plans_are_found_by_their_first_line_and_pull_request(server: Live
 async def test_a_long_table_has_pages_and_its_filter_searches_all(server: LiveServer) -> None:
     await server.apply("shop", json.dumps(make_shop(targets=210)))
     plan = await server.plan(WEB, {"tag": "2"})
-    for view in ("edits", "targets", "objects"):
+    for view in ("groups", "targets", "objects"):
         path = f"/w/shop/web/plans/{plan['id']}?view={view}"
         for query, count in (("", 200), ("&page=2", 10), ("&page=99", 10), ("&q=place-98", 1)):
             assert (await server.read_page(path + query)).count('class="row-link') == count

@@ -72,7 +72,7 @@ async def test_argo_cd_modifies_one_deployment_on_4_of_20_clusters(demo: Example
     assert "targetRevision" not in str(
         [check.output for check in demo.server.github.checks.values()]
     )
-    dialog = f"/w/argo-cd/payment/plans/{plan['id']}/dialog?edit={plan['targets'][0]['id']}"
+    dialog = f"/w/argo-cd/payment/plans/{plan['id']}/dialog?group={plan['targets'][0]['id']}"
     assert '<option value="manifest" selected>' in await demo.server.read_page(dialog)
 
 

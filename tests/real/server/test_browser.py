@@ -125,7 +125,7 @@ async def test_a_review_by_mouse(fleet: Fleet, page: Page) -> None:
     for name in ("shop", "Storefront", "denies"):
         await page.get_by_role("link", name=name).first.click()
         await page.wait_for_load_state()
-    await page.get_by_role("link", name="Edits").click()
+    await page.get_by_role("link", name="Groups").click()
     await page.locator(".grid").get_by_role("cell", name="eu-central-02").click()
     await expect(dialog.locator("del:visible")).to_contain_text(["limits:", "memory: 768Mi"])
     await dialog.get_by_label("Kind").select_option("cr")
@@ -159,7 +159,7 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await keys.press("Enter")
     await page.wait_for_url(path)
     await keys.press("1")
-    await page.wait_for_url(f"{path}?view=edits")
+    await page.wait_for_url(f"{path}?view=groups")
     await keys.type("jjjvkk\n")
     await expect(dialog).to_contain_text("may lose data")
     await keys.press("j")
@@ -275,7 +275,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await expect(dialog.get_by_label("Reviewed")).not_to_be_checked()
 
     fleet.api.clock.ahead = SESSION_TTL
-    await dialog.get_by_label("Next edit").click()
+    await dialog.get_by_label("Next change group").click()
     await page.get_by_label("Token").fill(fleet.api.tokens["viewer"])
     await page.get_by_role("button", name="Sign in").click()
     await expect(dialog).to_contain_text("Denied by memory-limits")
@@ -288,7 +288,7 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
         await route.continue_()
 
     await page.route("**/hx-sse*", deliver_late)  # htmx must not start without its extension
-    await page.goto(f"{get_page_path(computing)}?view=edits")
+    await page.goto(f"{get_page_path(computing)}?view=groups")
     await fleet.advance(computing, 1)
     await expect(page.locator("h1")).to_have_text("1 of 9 planned")
     fleet.api.clock.ahead += SESSION_TTL
@@ -351,7 +351,7 @@ async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
     await check_text()
     for path in (
         "/w/shop",
-        f"{get_page_path(plan)}?view=edits",
+        f"{get_page_path(plan)}?view=groups",
         f"{get_page_path(plan)}?view=objects",
     ):
         await page.goto(path)
@@ -373,8 +373,8 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     files = write_html_files(tmp_path, report)
     fleet.api.app.state.approvals = FixedApprovals(namespaces={"shop": ["infra"]})
     ids = {row.target.resource_name: row.target.id for row in report.targets}
-    queries = ["view=edits", "view=targets", "view=objects", f"edit={ids['eu-central-02']}"]
-    queries += [f"edit={ids['ap-south-01']}&layout=split"]
+    queries = ["view=groups", "view=targets", "view=objects", f"group={ids['eu-central-02']}"]
+    queries += [f"group={ids['ap-south-01']}&layout=split"]
     paths = ["/", "/w/shop", "/w/shop/web", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"]
     paths += [
         "/w/none",

@@ -89,7 +89,7 @@ async def test_argo_cd_changes_4_of_20_clusters(
         _, cr = unchanged["agents"][0]["results"]
         assert cr["hasChanges"] is False
         assert request["tag"] in cr["diff"]
-        page = f"/w/platform/payment/plans/{plan['id']}?edit={unchanged['id']}&kind=cr"
+        page = f"/w/platform/payment/plans/{plan['id']}?group={unchanged['id']}&kind=cr"
         assert "targetRevision" in await server.read_page(page)
 
         # Any other difference of the Application counts, and Argo CD can't render a merge.

@@ -56,7 +56,7 @@ async def test_a_member_of_a_team_overrides_and_others_are_refused(
         server = installation.serve("--port", str(port))
         put_inventory(server, make_inventory(targets=1) | {"policies": [POLICY]})
         plan = request_plan(server, wait=60)
-        plan_url = f"{url}/w/shop/web/plans/{plan['id']}?edit={plan['targets'][0]['id']}"
+        plan_url = f"{url}/w/shop/web/plans/{plan['id']}?group={plan['targets'][0]['id']}"
 
         async with async_playwright() as playwright:
             program = real_program("chromium")

@@ -22,4 +22,4 @@ async def read_page(client: AsyncClient, path: str) -> str:
 
 
 async def find_target(client: AsyncClient, path: str, name: str) -> str:
-    return re.findall(rf'edit=([\w-]+)">{name}<', (await client.get(path)).text)[0]
+    return re.findall(rf'group=([\w-]+)">{name}<', (await client.get(path)).text)[0]

@@ -20,7 +20,7 @@ from foretell.model.rollup import (
     find_worst_status,
 )
 from foretell.model.summary import suggest_selector, summarize
-from foretell.report.edits import group_edits, list_shared_changes
+from foretell.report.change_groups import group_by_changes, list_shared_changes
 from foretell.testing.scripted import make_result
 from tests.support.report.golden_plans import CHANGED, make_target
 from tests.support.report.random_reports import RandomValues
@@ -171,4 +171,4 @@ def test_helm_values_count_unless_the_objects_are_proven_equal(
     rollup = aggregate_target(make_target("prod", "eu", replace(CHANGED, results=tuple(states))))
     assert rollup.has_changes is expected
     assert bool(rollup.diff) is (suggest_selector([rollup]) != "false") is expected
-    assert bool(list_shared_changes(group_edits([rollup]))) is expected
+    assert bool(list_shared_changes(group_by_changes([rollup]))) is expected

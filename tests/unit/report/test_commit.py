@@ -15,8 +15,8 @@ from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
 from foretell.model.result import Evidence, Status
 from foretell.model.rollup import ResultState
 from foretell.model.summary import Conclusion, format_target_name
+from foretell.report.change_groups import group_by_changes
 from foretell.report.document import encode_report, read_report
-from foretell.report.edits import group_edits
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
@@ -121,11 +121,11 @@ def test_each_plan_in_json_has_its_own_files_and_those_of_no_plan(capsys) -> Non
     assert paths == [[JSONNET.path, "web.yaml"], [JSONNET.path]]
 
 
-@pytest.mark.parametrize(("name", "edit_count"), [("checksum/config", 1), ("key", 2)])
-def test_checksums_of_each_target_share_an_edit(name: str, edit_count: int) -> None:
+@pytest.mark.parametrize(("name", "group_count"), [("checksum/config", 1), ("key", 2)])
+def test_checksums_of_each_target_share_a_group(name: str, group_count: int) -> None:
     template = f"spec:\n  template:\n    metadata:\n      annotations:\n        {name}: %s\n"
     changes = (update("Deployment/a/web", template, a * 64, b * 64) for a, b in ("ab", "cd"))
-    assert len(group_edits(make_plan("web", *map(invoke, changes)).targets)) == edit_count
+    assert len(group_by_changes(make_plan("web", *map(invoke, changes)).targets)) == group_count
 
 
 def test_the_headline_of_a_removed_application_names_no_object() -> None:
@@ -232,7 +232,7 @@ def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
     assert check.title == "web: payment-api v1.2.3 → v1.2.4 (partly unknown)"
 
 
-def test_a_file_shows_the_most_dangerous_edit_first(capsys) -> None:
+def test_a_file_shows_the_most_dangerous_group_first(capsys) -> None:
     deletion = invoke(make_deletion("PersistentVolumeClaim/a/data"))
     page = show(
         CommitReport("1", (make_plan("web", CHANGED, CHANGED, deletion),)), Output.HTML, capsys

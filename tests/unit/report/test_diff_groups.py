@@ -9,8 +9,8 @@ from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.model.summary import ResourceCounts, count_distinct_changes
+from foretell.report.change_groups import group_by_changes
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.edits import group_edits
 from foretell.report.rows import list_table_rows
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
@@ -23,7 +23,7 @@ def make_rows(*changes: ResourceChange) -> tuple[TargetRollup, ...]:
 
 
 def list_diffs(rows: tuple[TargetRollup, ...]) -> list[DiffGroup]:
-    return group_diffs(group_edits(rows))
+    return group_diffs(group_by_changes(rows))
 
 
 def group_replica_changes(*edits: tuple[str, int]) -> list[DiffGroup]:

@@ -32,8 +32,8 @@ def round_trip(report: PlanReport) -> PlanReport:
 def test_a_document_survives_a_round_trip(seed: int) -> None:
     report = RandomValues(seed).report()
     copy = round_trip(report)
-    # Writing replaces invalid Unicode, which changes the digest of the edit.
-    documents = [json.loads(encode_report(side)) | {"edits": []} for side in (report, copy)]
+    # Writing replaces invalid Unicode, which changes the digest of the change group.
+    documents = [json.loads(encode_report(side)) | {"groups": []} for side in (report, copy)]
     assert documents[0] == documents[1]
     assert encode_report(round_trip(copy)) == encode_report(copy)
 

@@ -9,8 +9,8 @@ from foretell.model.impact import is_metadata
 from foretell.model.plan import ResultId
 from foretell.model.result import Impact, ResourceChange
 from foretell.model.rollup import ResultState, aggregate_targets
+from foretell.report.change_groups import ChangeGroup, count_images, group_by_changes
 from foretell.report.diff_groups import group_diffs
-from foretell.report.edits import Edit, count_images, group_edits
 from foretell.secrets.masking import Secrets
 from foretell.text.yaml import dump
 from tests.support.report.golden_plans import make_invocation, make_result, make_target
@@ -25,10 +25,10 @@ def make_update(kind: str, old: Any, new: Any, namespace: str = "shop") -> Resou
     return change
 
 
-def group_targets(*changes: ResourceChange) -> tuple[Edit, ...]:
+def group_targets(*changes: ResourceChange) -> tuple[ChangeGroup, ...]:
     invocations = (make_invocation(make_result("manifest", change)) for change in changes)
     targets = [make_target("prod", f"c{number}", item) for number, item in enumerate(invocations)]
-    return group_edits(aggregate_targets(targets))
+    return group_by_changes(aggregate_targets(targets))
 
 
 def test_a_line_in_a_text_file_is_not_an_image() -> None:
@@ -60,10 +60,10 @@ def test_an_image_bump_is_one_change_whatever_the_namespace_and_the_neighbors() 
         return {"spec": {"containers": [container]}}
 
     changes = [make_update("Pod", make_pod(n, "1"), make_pod(n, "2"), f"ns-{n}") for n in range(9)]
-    (edit,) = edits = group_targets(*changes)
-    assert len(edit.targets) == 9
-    assert len(group_diffs(edits)) == 1
-    assert count_images(edits) == {"web 1 → 2": 9}
+    (group,) = groups = group_targets(*changes)
+    assert len(group.targets) == 9
+    assert len(group_diffs(groups)) == 1
+    assert count_images(groups) == {"web 1 → 2": 9}
 
 
 def test_the_same_line_in_different_places_of_a_text_is_not_the_same_change() -> None:
@@ -80,7 +80,7 @@ def test_helm_values_with_different_neighbors_are_one_change() -> None:
         values = compare_values(sides[0], sides[1], Secrets(), Key(bytes(32)))
         invocation = make_invocation(ResultState.from_result(ResultId(host), values))
         targets.append(make_target("prod", host, invocation))
-    assert len(group_edits(aggregate_targets(targets))) == 1
+    assert len(group_by_changes(aggregate_targets(targets))) == 1
 
 
 def make_role_update(resource: str, namespace: str = "shop") -> ResourceChange:
@@ -96,9 +96,9 @@ def make_role_update(resource: str, namespace: str = "shop") -> ResourceChange:
 
 def test_the_same_verb_for_different_resources_is_not_the_same_change() -> None:
     changes = make_role_update("pods", "a"), make_role_update("pods", "b")
-    edits = group_targets(*changes, make_role_update("secrets"))
-    assert [len(edit.targets) for edit in edits] == [2, 1]
-    assert "secrets" in group_diffs(edits)[0].diff + group_diffs(edits)[1].diff
+    groups = group_targets(*changes, make_role_update("secrets"))
+    assert [len(group.targets) for group in groups] == [2, 1]
+    assert "secrets" in group_diffs(groups)[0].diff + group_diffs(groups)[1].diff
 
 
 def test_a_name_that_looks_like_a_path_is_not_metadata() -> None:

@@ -18,9 +18,9 @@ from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import evaluate_findings
 from foretell.report.alerts import list_preexisting_facts
+from foretell.report.change_groups import group_by_changes
 from foretell.report.destinations import Destinations
 from foretell.report.document import encode_report, read_report
-from foretell.report.edits import group_edits
 from foretell.report.findings import list_finding_lines
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.check import (
@@ -154,9 +154,9 @@ def test_page_shows_code_and_the_check_that_breaks() -> None:
     assert ">immutable-field, missing-object</td>" in page
 
 
-def test_target_that_breaks_has_its_own_edit() -> None:
+def test_target_that_breaks_has_its_own_group() -> None:
     targets = Scenario([target_with("eu", BREAKS), target_with("us")]).report().targets
-    assert len(group_edits(targets)) == 2
+    assert len(group_by_changes(targets)) == 2
 
 
 def test_json_has_the_findings_of_each_target() -> None:

@@ -12,10 +12,10 @@ from foretell.model.impact import MINOR_RANK, assess_change, describe_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
+from foretell.report.change_groups import group_by_changes
 from foretell.report.comparison import list_object_diffs
 from foretell.report.diff_groups import group_diffs
 from foretell.report.diff_lines import truncate_diff_lines
-from foretell.report.edits import group_edits
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
@@ -84,7 +84,7 @@ def test_a_denied_variant_comes_first_and_shows_its_whole_change() -> None:
     targets = [
         make_target("prod", f"c{number}", common if number else variant) for number in range(21)
     ]
-    first, _ = group_diffs(group_edits(Scenario(targets).report().targets))
+    first, _ = group_diffs(group_by_changes(Scenario(targets).report().targets))
     assert first.target_names == ("prod / c0",)
     assert "+  image" in first.diff
     assert "+replicas" in first.diff
@@ -120,7 +120,7 @@ def test_images_are_listed_before_the_targets(
 ) -> None:
     write_stored_plan(CommitReport.from_plan(make_report(make_update("web", IMAGE))), output)
     text = capsys.readouterr().out
-    first_row = "edits" if output is Output.JSON else "/web"
+    first_row = "groups" if output is Output.JSON else "/web"
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
 
 
@@ -175,7 +175,7 @@ def test_deleted_objects_leave_space_for_updates(render: Callable[[PlanReport, i
     assert "+  image: web:2.31.0" in text
 
 
-def test_a_check_of_many_targets_shows_each_edit_once() -> None:
+def test_a_check_of_many_targets_shows_each_group_once() -> None:
     common = make_result("manifest", make_update("web", IMAGE), make_update("api", IMAGE))
     variant = make_result(
         "manifest", make_update("web", IMAGE, REPLICAS), make_update("api", IMAGE)

@@ -102,7 +102,7 @@ def test_an_alert_names_the_object_at_risk(
     ("view", "columns", "read_name"),
     [
         ("targets", "TARGET_COLUMNS", lambda row: row.resources[0].name),
-        ("edits", "EDIT_COLUMNS", lambda edit: edit.targets[0].resources[0].name),
+        ("groups", "GROUP_COLUMNS", lambda group: group.targets[0].resources[0].name),
         ("objects", "CHANGE_COLUMNS", lambda item: item.change.name),
     ],
 )

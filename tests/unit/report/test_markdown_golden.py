@@ -14,8 +14,8 @@ from markdown_it import MarkdownIt
 from foretell.model.result import Action, Status
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import describe_changes, format_summary_line, summarize
+from foretell.report.change_groups import group_by_changes
 from foretell.report.diff_groups import group_diffs
-from foretell.report.edits import group_edits
 from foretell.report.markdown.check import (
     CHECK_LIMIT,
     CheckContent,
@@ -120,12 +120,12 @@ def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
     tables = page.tags.count("table")
     assert tables == (2 if len(report.targets) > 20 else bool(report.targets))
     collapsibles = page.tags.count("pre") + tables - 1 if tables else 0
-    diffs = [group_diffs(group_edits([target])) for target in report.targets]
+    diffs = [group_diffs(group_by_changes([target])) for target in report.targets]
     if " diff</summary>" in format_comment(report):  # one section for each target
         collapsibles = sum(map(bool, diffs))
         assert page.tags.count("pre") == sum(map(len, diffs))
     else:
-        assert page.tags.count("pre") <= len(group_diffs(group_edits(report.targets)))
+        assert page.tags.count("pre") <= len(group_diffs(group_by_changes(report.targets)))
     assert page.tags.count("details") == page.tags.count("summary") == collapsibles
     rows = [row for row in page.rows if row and len(row) == len(TARGET_COLUMNS)]
     assert len(page.rows) - len(rows) <= (22 if tables == 2 else 0) + tables
@@ -165,7 +165,7 @@ def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = make_result("plan", make_change(Action.ADD, "x//a", "", "v: 1\n"))
     invocation = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
     rows = aggregate_targets([make_target("production", "eu", invocation)])
-    text = format_target_table(rows, group_edits(rows), 2_000)
+    text = format_target_table(rows, group_by_changes(rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 
@@ -186,7 +186,7 @@ def test_the_first_diffs_are_shown_even_with_many_targets() -> None:
     assert "left out" not in text
     summary = text.index("**Summary:**")
     visible = text[:summary].partition("<details>")[0]
-    assert visible.count("\n| ") == 6  # the header and four edits
+    assert visible.count("\n| ") == 6  # the header and four change groups
 
 
 @all_scenarios

@@ -106,7 +106,7 @@ def write_comparison(report: TargetReport, names: tuple[str, str], display: Disp
 def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
     print_findings(console, report.finding_lines)
     if display.output is DiffOutput.TABLE:
-        print_highlights(console, report.edits)
+        print_highlights(console, report.groups)
         if rows := report.list_rows():
             print_table(console, CHANGE_COLUMNS, rows)
         print_diffs(console, report.list_diffs(), "unified")

@@ -1,4 +1,4 @@
-"""Storage for the web pages: browser sessions, reviewed edits and lists of plans."""
+"""Storage for the web pages: browser sessions, reviewed change groups and lists of plans."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -43,13 +43,15 @@ class PageTx(Protocol):
     async def delete_session(self, digest: str, *, is_code: bool) -> BrowserSession | None:
         """Delete and return a browser session or, if `is_code`, a one-time sign-in code."""
 
-    async def list_reviewed_edits(self, deployment_id: DeploymentId, person: str) -> frozenset[str]:
-        """Return the digests of the edits that a person has marked as reviewed."""
+    async def list_reviewed_groups(
+        self, deployment_id: DeploymentId, person: str
+    ) -> frozenset[str]:
+        """Return the digests of the change groups that a person has marked as reviewed."""
 
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
-        """Mark an edit as reviewed or not. Deletes the deployment's reviews older than 90 days."""
+        """Set a change group's "Reviewed" mark. Deletes the deployment's marks after 90 days."""
 
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()

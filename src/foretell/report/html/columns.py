@@ -22,16 +22,20 @@ def list_target_columns() -> list[PageColumn]:
     replacements = {
         "Resource": ["Resource"],
         "Changes": ["Status", "Changes", "Kinds"],
-        "Details": ["Rules", "Edit", "Duration"],
+        "Details": ["Rules", "Group", "Duration"],
     }
     return _replace_columns(report.TARGET_COLUMNS, replacements)
 
 
-def list_edit_columns() -> list[PageColumn]:
-    """Return the columns of the Edits view. The title of the edit comes first."""
-    replacements = {"Targets": ["Where"], "Changes": ["Changes", "Kinds"], "Details": ["Edit"]}
-    columns = _replace_columns(report.EDIT_COLUMNS, replacements)
-    return sorted(columns, key=lambda column: column.title != "Edit")
+def list_group_columns() -> list[PageColumn]:
+    """Return the columns of the Groups view. The title of the change group comes first."""
+    replacements = {
+        "Targets": ["Where"],
+        "Changes": ["Changes", "Kinds"],
+        "Details": ["Group"],
+    }
+    columns = _replace_columns(report.GROUP_COLUMNS, replacements)
+    return sorted(columns, key=lambda column: column.title != "Group")
 
 
 def list_object_columns() -> list[PageColumn]:

@@ -1,44 +1,45 @@
 """Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
 from foretell.model.commit import CommitReport
+from foretell.report.change_groups import count_charts
 from foretell.report.comparison import TargetReport
-from foretell.report.edits import count_charts
 from foretell.report.files import describe_files
-from foretell.report.html.edit_view import ObjectView, list_objects
-from foretell.report.html.plan_view import EditRow, Query, TargetsView
+from foretell.report.html.group_view import ObjectView, list_objects
+from foretell.report.html.plan_view import GroupRow, Query, TargetsView
 from foretell.report.html.render import make_environment
 from foretell.report.rows import CHANGE_COLUMNS, list_highlights
 
 MAX_DIFF_LINES = 2_000
-"""The limit for each diff. A file needs one because it contains the diffs of all edits at once."""
+"""The limit for each diff. A file needs one because it has the diffs of all groups at once."""
 
 
 class _CommitView(TargetsView):
-    """A report in an HTML file, with an anchor for each edit.
+    """A report in an HTML file, with an anchor for each change group.
 
-    If several edits have the same change, only the first shows its diff. The others link to it.
+    If several change groups have the same change, only the first shows its diff. The others link to
+    it.
     """
 
     def __init__(self, report: CommitReport) -> None:
         super().__init__(report)
         self.report = report
-        rows = self.sections = sorted(self.edits, key=lambda row: row.edit.rank)
-        self.anchors = {row: f"edit-{index}" for index, row in enumerate(rows, 1)}
+        rows = self.sections = sorted(self.groups, key=lambda row: row.group.rank)
+        self.anchors = {row: f"group-{index}" for index, row in enumerate(rows, 1)}
         self.first_row_by_change = {
-            change: row for row in reversed(rows) for change in row.edit.changes
+            change: row for row in reversed(rows) for change in row.group.changes
         }
 
-    def link(self, edit: str = "", show: str = "", **_: str) -> str:
-        """Return a link to an edit's anchor. Templates call this in place of `Query.link`.
+    def link(self, group: str = "", show: str = "", **_: str) -> str:
+        """Return a link to a change group's anchor. Templates call this in place of `Query.link`.
 
-        `edit` is a target's id: the link goes to that target's edit. Without `edit`, it goes to the
-        first edit that matches the filter `show`, such as `blocked`.
+        `group` is a target's id: the link goes to that target's change group. Without `group`, it
+        goes to the first change group that matches the filter `show`, such as `blocked`.
         """
         query = Query(show=show)
-        rows = [self.targets[edit]] if edit else self.select_first_targets(query)
-        return f"#{self.anchors[rows[0].edit_row]}" if rows else "#"
+        rows = [self.targets[group]] if group else self.select_first_targets(query)
+        return f"#{self.anchors[rows[0].group_row]}" if rows else "#"
 
-    def list_objects(self, row: EditRow) -> list[ObjectView]:
+    def list_objects(self, row: GroupRow) -> list[ObjectView]:
         return list_objects(self, row.targets[0])
 
 
@@ -58,7 +59,7 @@ def render_comparison_file(report: TargetReport, before: str, after: str) -> str
         "comparison.html",
         sides=(before, after),
         report=report,
-        highlights=list_highlights(report.edits, count_charts(report.edits)),
+        highlights=list_highlights(report.groups, count_charts(report.groups)),
         columns=CHANGE_COLUMNS,
         rows=report.list_rows(),
     )

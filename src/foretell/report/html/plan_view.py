@@ -1,4 +1,4 @@
-"""Build the view model of a plan: rows for edits, targets and objects, and their filters."""
+"""Build the view model of a plan: rows of change groups, targets and objects, and their filters."""
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
@@ -21,15 +21,15 @@ from foretell.model.summary import (
 )
 from foretell.model.versions import NewVersions
 from foretell.report.alerts import list_alerts, list_preexisting_facts
-from foretell.report.destinations import Destinations
-from foretell.report.edits import (
+from foretell.report.change_groups import (
     MANY_TARGETS,
     UNDEPLOYED,
-    Edit,
-    group_edits,
+    ChangeGroup,
+    group_by_changes,
     is_blocked,
     list_shared_changes,
 )
+from foretell.report.destinations import Destinations
 from foretell.report.findings import FindingLine, is_breaking
 from foretell.report.headline import DisplayStatus, changes_immutable_field
 from foretell.report.layout import ReportLayout
@@ -52,7 +52,7 @@ class Query(NamedTuple):
 
     - `show` filters the targets. It's a status, such as `blocked`, or `new`.
     - `q` is the search text.
-    - `edit` is a target's id. The dialog opens with that target's edit.
+    - `group` is a target's id. The dialog opens with that target's change group.
     - `object` is the title of the change that is selected in the dialog.
     - `layout` is `split` for side-by-side diffs, and "" for unified diffs.
     - `page` is the number of the page of a long table.
@@ -62,7 +62,7 @@ class Query(NamedTuple):
     show: str = ""
     environment: str = ""
     q: str = ""
-    edit: str = ""
+    group: str = ""
     kind: str = ""
     object: str = ""
     layout: str = ""
@@ -76,9 +76,9 @@ class Query(NamedTuple):
     def link(self, **params: str) -> str:
         """Return a relative link to this page, with `params` set in the query string.
 
-        The link keeps the view and the filters. It closes the dialog, unless `params` has `edit`.
+        The link keeps the view and the filters. It closes the dialog, unless `params` has `group`.
         """
-        values = self._asdict() | {"edit": "", "kind": "", "object": ""} | params
+        values = self._asdict() | {"group": "", "kind": "", "object": ""} | params
         if params.keys() & {"view", "show", "environment", "q"}:
             values["page"] = ""
         pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
@@ -86,24 +86,24 @@ class Query(NamedTuple):
 
 
 @dataclass(eq=False)
-class EditRow:
-    """An edit and the rows of its targets."""
+class GroupRow:
+    """A change group and the rows of its targets."""
 
-    edit: Edit
+    group: ChangeGroup
     targets: list["TargetRow"] = field(default_factory=list)
 
     @property
     def title(self) -> str:
         """What happens to its targets, with code in backticks."""
-        first = self.edit.targets[0]
+        first = self.group.targets[0]
         if first.is_undeployed and first.has_changes:
-            return f"{UNDEPLOYED}: {self.edit.title}"
-        return self.edit.title
+            return f"{UNDEPLOYED}: {self.group.title}"
+        return self.group.title
 
     @cached_property
     def statuses(self) -> list[DisplayStatus]:
         """All statuses that apply, such as blocked or changed, the worst first."""
-        target = self.edit.targets[0]
+        target = self.group.targets[0]
         if target.is_undeployed and target.has_changes:
             return [DisplayStatus.UNDEPLOYED]
 
@@ -112,7 +112,7 @@ class EditRow:
             DisplayStatus.DELETES: is_breaking(target)
             or any(is_destructive(change) or scales_to_zero(change) for change in target.resources),
             DisplayStatus.IMMUTABLE: changes_immutable_field(target),
-            DisplayStatus(self.edit.category): True,
+            DisplayStatus(self.group.category): True,
         }
         return [status for status in DisplayStatus if has_status.get(status)]
 
@@ -129,18 +129,18 @@ class EditRow:
     @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, denials, errors and diagnostics of its targets, for the dialog."""
-        first = self.edit.targets[:1]
+        first = self.group.targets[:1]
         return list_alerts(first, Destinations(first))
 
     @cached_property
     def preexisting_facts(self) -> list[str]:
         """What would be true of its targets without this change."""
-        return list_preexisting_facts(self.edit.targets)
+        return list_preexisting_facts(self.group.targets)
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
-        objects = (entry.change.short_title for entry in self.edit.changes)
+        objects = (entry.change.short_title for entry in self.group.changes)
         return " ".join([self.title, *objects, *map(str, self.alerts)]).casefold()
 
 
@@ -153,7 +153,7 @@ class TargetRow:
 
     rollup: TargetRollup
     name: str
-    edit_row: EditRow
+    group_row: GroupRow
     is_new: bool
 
     def __post_init__(self) -> None:
@@ -167,7 +167,7 @@ class TargetRow:
         self.kinds = list(
             dict.fromkeys(get_kind_label(result.kind) for result in self.rollup.results)
         )
-        self.filters = [*self.edit_row.statuses, *([NEW] if self.is_new else [])]
+        self.filters = [*self.group_row.statuses, *([NEW] if self.is_new else [])]
         """The values of `Query.show` that match this target."""
 
     @property
@@ -226,7 +226,7 @@ class ObjectRow(NamedTuple):
 
 
 class TargetsView:
-    """The edits, targets and objects of a page. Unaffected targets lose their row when a plan ends.
+    """A page's change groups, targets and objects. Unaffected targets disappear when a plan ends.
 
     `new_ids` are the targets whose result has changed since the pull request's previous push.
     """
@@ -239,15 +239,15 @@ class TargetsView:
         self.is_computing = report.is_computing
         self.headline = self.layout.headline
         if self.is_computing:
-            edits = group_edits(targets)
+            groups = group_by_changes(targets)
         else:
-            edits = (*self.layout.edits, *self.layout.undeployed)
-        self._changes = list_shared_changes(edits)
-        self.edits = sorted(
-            map(EditRow, edits), key=lambda row: _CATEGORY_ORDER.index(row.edit.category)
+            groups = (*self.layout.groups, *self.layout.undeployed)
+        self._changes = list_shared_changes(groups)
+        self.groups = sorted(
+            map(GroupRow, groups), key=lambda row: _CATEGORY_ORDER.index(row.group.category)
         )
-        self.edit_count = sum(edit.category is TargetCategory.CHANGED for edit in edits)
-        self.targets = _make_target_rows(targets, self.edits, new_ids)
+        self.group_count = sum(group.category is TargetCategory.CHANGED for group in groups)
+        self.targets = _make_target_rows(targets, self.groups, new_ids)
         rows = self.targets.values()
         self.count_by_filter = Counter(name for row in rows for name in row.filters)
         """The number of targets that match each value of `Query.show`."""
@@ -265,28 +265,28 @@ class TargetsView:
         return len({_make_object_key(shared_change.change) for shared_change in self._changes})
 
     def choose_view(self, query: Query) -> str:
-        """Return the requested view. The default is `edits` for many targets, otherwise `targets`.
+        """Return the requested view. The default is `groups` for many targets, otherwise `targets`.
 
         A computing plan always defaults to `targets`, because only that view updates live.
         """
-        if query.view in ("edits", "targets", "objects"):
+        if query.view in ("groups", "targets", "objects"):
             return query.view
-        return "edits" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
+        return "groups" if len(self.targets) > MANY_TARGETS and not self.is_computing else "targets"
 
     def select_targets(self, query: Query) -> list[TargetRow]:
         """Return the matching targets, the worst first. While computing, in rollout order."""
         rows = [
-            row for row in self.targets.values() if row.matches(query, row.edit_row.search_text)
+            row for row in self.targets.values() if row.matches(query, row.group_row.search_text)
         ]
         if self.is_computing:
             return rows
-        ranks = {row: (row.statuses[0].rank, row.edit.rank) for row in self.edits}
-        return sorted(rows, key=lambda row: ranks[row.edit_row])
+        ranks = {row: (row.statuses[0].rank, row.group.rank) for row in self.groups}
+        return sorted(rows, key=lambda row: ranks[row.group_row])
 
     def select_first_targets(self, query: Query) -> list[TargetRow]:
-        """Return the first matching target of each edit, in the order of the edits."""
-        first_target_by_edit = {row.edit_row: row for row in reversed(self.select_targets(query))}
-        return [first_target_by_edit[row] for row in self.edits if row in first_target_by_edit]
+        """Return the first matching target of each change group, in the groups' order."""
+        first_target_by_group = {row.group_row: row for row in reversed(self.select_targets(query))}
+        return [first_target_by_group[row] for row in self.groups if row in first_target_by_group]
 
     def select_objects(self, query: Query) -> list[ObjectRow]:
         """Return the matching objects of the matching targets, the most dangerous first."""
@@ -328,10 +328,10 @@ class PlanView(TargetsView):
 
     @cached_property
     def reviewable_digests(self) -> frozenset[str]:
-        """The digests of the edits that can be marked as reviewed."""
-        edits = self.edits if self.report.status is PlanStatus.COMPLETED else []
+        """The digests of the change groups that can be marked as reviewed."""
+        groups = self.groups if self.report.status is PlanStatus.COMPLETED else []
         return frozenset(
-            row.edit.review_digest for row in edits if DisplayStatus.CHANGED in row.statuses
+            row.group.review_digest for row in groups if DisplayStatus.CHANGED in row.statuses
         )
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
@@ -370,14 +370,14 @@ def _make_object_key(change: ResourceChange) -> tuple[str, str]:
 
 
 def _make_target_rows(
-    targets: Sequence[TargetRollup], edits: Sequence[EditRow], new_ids: Container[str]
+    targets: Sequence[TargetRollup], groups: Sequence[GroupRow], new_ids: Container[str]
 ) -> dict[str, TargetRow]:
-    """Return a row for each target of the edits, by target id. Also add it to its `EditRow`."""
-    edit_rows = {rollup.target.id: row for row in edits for rollup in row.edit.targets}
+    """Return a row for each target of the groups, by target id. Also add it to its `GroupRow`."""
+    group_rows = {rollup.target.id: row for row in groups for rollup in row.group.targets}
     rows: dict[str, TargetRow] = {}
     for rollup, name in zip(targets, format_target_names(targets), strict=True):
-        if edit_row := edit_rows.get(rollup.target.id):
+        if group_row := group_rows.get(rollup.target.id):
             is_new = rollup.target.id in new_ids
-            row = rows[rollup.target.id] = TargetRow(rollup, name, edit_row, is_new)
-            edit_row.targets.append(row)
+            row = rows[rollup.target.id] = TargetRow(rollup, name, group_row, is_new)
+            group_row.targets.append(row)
     return rows

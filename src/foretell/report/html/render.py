@@ -12,7 +12,11 @@ from foretell.model.plan import make_page_path
 from foretell.model.summary import describe_unaffected, format_denial_note
 from foretell.report.approvals import list_approvals
 from foretell.report.findings import split_code
-from foretell.report.html.columns import list_edit_columns, list_object_columns, list_target_columns
+from foretell.report.html.columns import (
+    list_group_columns,
+    list_object_columns,
+    list_target_columns,
+)
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
 from foretell.report.rows import describe_action
@@ -75,7 +79,7 @@ def make_environment(*packages: str) -> Environment:
         list_approvals=list_approvals,
         line_limit=None,
         get_asset_url=_get_asset_url,
-        list_edit_columns=list_edit_columns,
+        list_group_columns=list_group_columns,
         list_object_columns=list_object_columns,
         list_target_columns=list_target_columns,
         load_assets=load_assets,

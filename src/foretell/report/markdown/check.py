@@ -41,9 +41,9 @@ from foretell.model.summary import (
 )
 from foretell.model.verdict import Verdict
 from foretell.report.alerts import list_alerts
+from foretell.report.change_groups import ChangeGroup, group_by_changes
 from foretell.report.comparison import list_object_diffs
 from foretell.report.destinations import Destinations
-from foretell.report.edits import Edit, group_edits
 from foretell.report.findings import LABELS, is_breaking, is_failing
 from foretell.report.headline import summarize_plan
 from foretell.report.layout import ReportLayout
@@ -124,11 +124,12 @@ def make_target_check(
     summary = summarize([rollup])
     return CheckContent(
         title=_format_target_title(rollup, summary),
-        summary=_format_summary(report, [rollup], group_edits([rollup]), [], limit),
+        summary=_format_summary(report, [rollup], group_by_changes([rollup]), [], limit),
         text=_format_sections([_AgentSection((), agent) for agent in rollup.agents], limit),
         conclusion=_choose_conclusion(report, summary, settled=rollup.settled),
         annotations=make_annotations([rollup]),
-        url=report.url and report.url + (f"?edit={rollup.target.id}" if rollup.is_affected else ""),
+        url=report.url
+        and report.url + (f"?group={rollup.target.id}" if rollup.is_affected else ""),
     )
 
 
@@ -140,15 +141,15 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
     status = report.status.capitalize()
     title = _format_plan_title(report.targets, summary, conclusion) if summary else status
     affected = select_affected(report.targets)
-    edits = group_edits(affected)
-    table = format_target_table(affected, edits, limit // 3) if affected else ""
+    groups = group_by_changes(affected)
+    table = format_target_table(affected, groups, limit // 3) if affected else ""
     failure = f"**Failed:** {escape_inline(describe_failure(report))}"
     warning = report.message and f"**Warning:** {escape_inline(report.message)}"
     paragraphs = [failure if report.status is PlanStatus.FAILED else warning, table]
     return CheckContent(
         title=truncate_with_hash(title, NAME_LIMIT),
-        summary=_format_summary(report, report.targets, edits, paragraphs, limit),
-        text=_format_sections(list(_list_sections(edits)), limit),
+        summary=_format_summary(report, report.targets, groups, paragraphs, limit),
+        text=_format_sections(list(_list_sections(groups)), limit),
         conclusion=conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
@@ -224,7 +225,7 @@ def _choose_conclusion(
 def _format_summary(
     report: PlanReport,
     targets: Sequence[TargetRollup],
-    edits: Sequence[Edit],
+    groups: Sequence[ChangeGroup],
     extra_paragraphs: Sequence[str],
     limit: int,
 ) -> str:
@@ -233,7 +234,7 @@ def _format_summary(
     title = f"**Deployment:** {name} **Version:** {tag}"
     summary = summarize(targets)
     line = format_summary_line(targets, summary) if report.summary else report.status
-    highlights = format_highlights(edits, limit // 8)
+    highlights = format_highlights(groups, limit // 8)
     destinations = Destinations(targets, report.deployment_name)
     alerts = format_finding_lines(list_alerts(targets, destinations), limit // 2)
     paragraphs = [title, alerts, f"**Summary:** {line}", highlights, *extra_paragraphs]
@@ -241,12 +242,12 @@ def _format_summary(
     return truncate_lines("\n\n".join(filter(None, paragraphs)), limit)
 
 
-def _list_sections(edits: Sequence[Edit]) -> Iterator["_AgentSection"]:
+def _list_sections(change_groups: Sequence[ChangeGroup]) -> Iterator["_AgentSection"]:
     """Yield one section per agent. Targets with identical results share their sections."""
-    has_several_targets = sum(len(edit.targets) for edit in edits) > 1
-    for edit in edits:
+    has_several_targets = sum(len(change_group.targets) for change_group in change_groups) > 1
+    for change_group in change_groups:
         groups: dict[tuple[object, ...], list[TargetRollup]] = {}
-        for rollup in edit.targets:
+        for rollup in change_group.targets:
             groups.setdefault(tuple(map(_make_agent_key, rollup.agents)), []).append(rollup)
         for rollups in groups.values():
             for index, agent in enumerate(rollups[0].agents):

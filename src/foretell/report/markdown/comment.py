@@ -25,10 +25,10 @@ from foretell.model.summary import (
 from foretell.report.alerts import list_alerts, list_preexisting_facts
 from foretell.report.approvals import APPROVALS, list_approvals
 from foretell.report.baselines import describe_baselines
+from foretell.report.change_groups import MANY_TARGETS, count_charts, group_by_changes
 from foretell.report.comparison import TargetReport
 from foretell.report.destinations import Destinations
 from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.edits import MANY_TARGETS, count_charts, group_edits
 from foretell.report.files import list_commit_notices
 from foretell.report.markdown.escape import escape_html, escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines, format_text
@@ -71,8 +71,8 @@ _DRIFT_STEP = (
     "If a merged pull request still waits for an approval, finish or revert it first, because any "
     "apply of its stacks would include it. "
     "To keep a change that was made by hand, add it to the files. To undo it, open a pull request "
-    "that edits any file of the stack, even if only a comment. Its plan shows these changes, and "
-    "its merge applies them."
+    "that edits any file of the stack, even if only a comment. Its plan shows these "
+    "changes, and its merge applies them."
 )
 
 
@@ -142,15 +142,15 @@ def _format_comment(
     """Fill the space that the given paragraphs leave with the targets' risks, table and diffs."""
     longest_footer = describe_omitted_diffs(estimate_diff_count(targets)) + footer
     budget = limit - len("\n\n".join([*above_table, *below_table, longest_footer])) - 1
-    edits = group_edits(targets)
+    groups = group_by_changes(targets)
     alerts = format_finding_lines(list_alerts(targets, destinations), budget // 2)
-    highlights = format_highlights(edits, budget // 4)
+    highlights = format_highlights(groups, budget // 4)
     above_table += [alerts, highlights]
     budget -= sum(len(text) + len("\n\n") for text in (alerts, highlights) if text)
-    diffs = [make_collapsible(group) for group in group_diffs(edits)]
+    diffs = [make_collapsible(group) for group in group_diffs(groups)]
     # If the table must be truncated anyway, leave room for the most important diffs.
     reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
-    table = format_target_table(targets, edits, budget - len("\n\n"), reserved) if edits else ""
+    table = format_target_table(targets, groups, budget - len("\n\n"), reserved) if groups else ""
     overview = "\n\n".join(part for part in [*above_table, table, *below_table] if part)
     by_target = _fold_by_target(targets, limit - len(overview)) if diffs else ""
     if by_target:
@@ -169,7 +169,7 @@ def _fold_by_target(targets: Sequence[TargetRollup], budget: int) -> str:
     name_counts = Counter(rollup.target.resource_name for rollup in targets)
     text = ""
     for rollup in targets:
-        groups = group_diffs(group_edits([rollup]))
+        groups = group_diffs(group_by_changes([rollup]))
         if len(text) + sum(len(group.diff) for group in groups) > budget:
             return ""
         name = rollup.target.resource_name
@@ -295,7 +295,7 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
         f"**{escape_inline(report.headline)}**",
         format_finding_lines(report.finding_lines, limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
-        format_highlights(report.edits, limit // 8, count_charts(report.edits)),
+        format_highlights(report.groups, limit // 8, count_charts(report.groups)),
     ]
     if rows := report.list_rows():
         budget = limit - len("\n\n".join(paragraphs))

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
-from foretell.report.edits import MANY_TARGETS, Edit, describe_edits
+from foretell.report.change_groups import MANY_TARGETS, ChangeGroup, describe_groups
 from foretell.report.findings import is_breaking, is_failing
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
@@ -15,7 +15,7 @@ from foretell.report.markdown.truncation import join_lines_within_limit
 from foretell.report.rows import (
     CHANGE_COLUMNS,
     DESTRUCTIVE_ACTIONS,
-    EDIT_COLUMNS,
+    GROUP_COLUMNS,
     CellPart,
     ChangeRow,
     Column,
@@ -29,7 +29,7 @@ from foretell.text.wording import pluralize
 R = TypeVar("R")
 MAX_CHANGE_ROWS = 200
 """The maximum number of rows in a table of changes, which leaves room for the diffs."""
-MAX_EDIT_ROWS = 20
+MAX_GROUP_ROWS = 20
 MAX_LISTED_TARGETS = 20
 """The maximum number of targets listed for one diff. The table lists all of them."""
 MIN_ROW_LENGTH = 16
@@ -74,32 +74,32 @@ def _format_part(part: CellPart) -> str:
 
 
 def format_highlights(
-    edits: Sequence[Edit], budget: int, charts: Counter[str] | None = None
+    groups: Sequence[ChangeGroup], budget: int, charts: Counter[str] | None = None
 ) -> str:
     """Return the lists of `list_highlights`, or "" if they exceed `budget`."""
     text = "\n\n".join(
         "\n".join([f"**{title}**\n", *(f"- {_format_part(part)}" for part in parts)])
-        for title, parts in list_highlights(edits, charts).items()
+        for title, parts in list_highlights(groups, charts).items()
         if charts is not None or title != "Replaced"  # a plan's alerts name these
     )
     return text if len(text) <= budget else ""
 
 
 def format_target_table(
-    targets: Sequence[TargetRollup], edits: Sequence[Edit], budget: int, reserved: int = 0
+    targets: Sequence[TargetRollup], groups: Sequence[ChangeGroup], budget: int, reserved: int = 0
 ) -> str:
     """Return the table of targets in at most `budget` characters, or "" if no row fits.
 
-    With many targets, a table with a row per edit comes first, and the table of targets is inside
-    a collapsed `<details>` element.
+    With many targets, a table with a row per change group comes first, and the table of targets is
+    inside a collapsed `<details>` element.
 
     If not all targets fit, the least urgent are left out, and a last row counts them. In that case,
     `reserved` characters of the budget stay free for the diffs.
     """
     if len(targets) <= MANY_TARGETS:
         return _format_targets(targets, budget, reserved)
-    intro = f"{describe_edits(edits)}:\n\n"
-    prefix = _format_table(EDIT_COLUMNS, edits[:MAX_EDIT_ROWS], len(edits), budget // 2, intro)
+    intro = f"{describe_groups(groups)}:\n\n"
+    prefix = _format_table(GROUP_COLUMNS, groups[:MAX_GROUP_ROWS], len(groups), budget // 2, intro)
     table = _format_folded_targets(targets, budget - len(prefix) - len("\n\n"), reserved)
     return f"{prefix}\n\n{table}" if table else ""
 

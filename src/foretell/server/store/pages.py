@@ -1,4 +1,4 @@
-"""Database operations for the web pages: browser sessions, reviewed edits and lists of plans."""
+"""Database operations for the web pages: browser sessions, review marks and lists of plans."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -31,14 +31,16 @@ class Pages(Session):
         owner = row["token_id"] or decode(UserIdentity, row["identity"])
         return BrowserSession(digest, owner, row["expires_at"], is_code)
 
-    async def list_reviewed_edits(self, deployment_id: DeploymentId, person: str) -> frozenset[str]:
+    async def list_reviewed_groups(
+        self, deployment_id: DeploymentId, person: str
+    ) -> frozenset[str]:
         params = {"deployment_id": deployment_id, "person": person}
-        return frozenset(row["digest"] for row in await self.fetch_rows("reviewed_edits", params))
+        return frozenset(row["digest"] for row in await self.fetch_rows("reviewed_groups", params))
 
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
-        """Mark an edit as reviewed or not. Also deletes the deployment's expired reviews."""
+        """Mark a change group as reviewed or not. Also deletes the deployment's expired reviews."""
         params = {"deployment_id": deployment_id, "person": person, "digest": digest}
         await self.execute("delete_review", {**params, "retention": HISTORY_RETENTION})
         if is_reviewed:

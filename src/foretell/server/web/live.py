@@ -67,7 +67,7 @@ class _PageUpdater:
             shown = {row.id for row in page.rows}
         # The key includes title and icon, because rules can change them after a target ends.
         rows = {
-            (id, row.edit_row.title, row.edit_row.icon): row
+            (id, row.group_row.title, row.group_row.icon): row
             for id, row in view.targets.items()
             if id in shown
             and (row.rollup.settled or row.rollup.is_stopped)

@@ -18,7 +18,7 @@ from foretell.model.plan import Plan, PlanStatus, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
 from foretell.report.headline import DisplayStatus
-from foretell.report.html.edit_view import EditView, find_inline_diff
+from foretell.report.html.group_view import GroupView, find_inline_diff
 from foretell.report.html.plan_view import PlanView, Query, TargetRow
 from foretell.server.api.approvals import get_approval_reader, list_plan_hashes
 from foretell.server.api.requests import OverrideBody, validate
@@ -73,7 +73,7 @@ async def load_view(request: Request, access: Access, plan: Plan) -> PlanView:
 
 
 async def show_plan(request: Request) -> Response:
-    """Show a plan's page. The query parameter `edit` opens the dialog."""
+    """Show a plan's page. The query parameter `group` opens the dialog."""
     return await _respond_with_template(request, "plan.html")
 
 
@@ -83,14 +83,14 @@ async def show_dialog(request: Request) -> Response:
 
 
 async def save_review(request: Request) -> Response:
-    """Set or remove the user's "Reviewed" mark on an edit.
+    """Set or remove the user's "Reviewed" mark on a change group.
 
-    The form has the edit's `digest`, and `reviewed=true` to set the mark.
+    The form has the change group's `digest`, and `reviewed=true` to set the mark.
     """
     access, plan = await authorize_plan(request)
     form = await read_form(request)
     if form.get("digest") not in (await load_view(request, access, plan)).reviewable_digests:
-        raise NotFound("this plan has no such edit. Reload the page")
+        raise NotFound("this plan has no such change group. Reload the page")
     person = normalize_token_name(access.caller.name)
     is_reviewed = form.get("reviewed") == "true"
     async with get_services(request).store.begin() as tx:
@@ -112,13 +112,13 @@ async def override_rule(request: Request) -> Response:
 async def retry_plan(request: Request) -> Response:
     """Plan the errored targets again.
 
-    If the form field `edit` is set to a target's id, plan only the targets with the same error.
+    If the form field `group` is set to a target's id, plan only the targets with the same error.
     """
     services = get_services(request)
     access, plan = await authorize_plan(request, Role.PLANNER)
     view = await load_view(request, access, plan)
     form = await read_form(request)
-    target = _find_target(view, form["edit"]) if "edit" in form else None
+    target = _find_target(view, form["group"]) if "group" in form else None
     has_errors = DisplayStatus.ERRORED in (target.filters if target else view.count_by_filter)
     if plan.status is not PlanStatus.COMPLETED or not has_errors:
         raise Conflict("only the errored targets of a completed plan can be planned again")
@@ -135,7 +135,7 @@ async def _respond_with_template(request: Request, template: str) -> Response:
     access, plan = await authorize_plan(request)
     person = normalize_token_name(access.caller.name)
     async with services.store.begin() as tx:
-        reviewed = await tx.list_reviewed_edits(plan.deployment_id, person)
+        reviewed = await tx.list_reviewed_groups(plan.deployment_id, person)
         newer_plan = await tx.find_newer_plan(plan)
     query = Query.parse(request.query_params)
     view, approvals = await load_view(request, access, plan), get_approval_reader(request)
@@ -161,7 +161,7 @@ async def _respond_with_template(request: Request, template: str) -> Response:
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
             inline_diff=find_inline_diff(view),
-            dialog=EditView(view, _find_target(view, query.edit), query) if query.edit else None,
+            dialog=GroupView(view, _find_target(view, query.group), query) if query.group else None,
         )
 
     return HTMLResponse(await asyncio.to_thread(render_page))

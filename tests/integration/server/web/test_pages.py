@@ -28,17 +28,17 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "": "The rule memory-limits denies Storefront on eu-central-02 (and 1 other problem)",
         "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits Deployment pay",
         "view=targets": "on eu-central-02 by memory-limits: payments has no memory limit",
-        "view=edits&show=deletes": "(and 4 other changes) may lose data ap-south-01",
-        "show=changed": "Edits 4 Targets 9",
+        "view=groups&show=deletes": "(and 4 other changes) may lose data ap-south-01",
+        "show=changed": "Groups 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",
         "environment=staging": "Showing 2 of 9 targets",
         "q=EU+central": "Showing 2 of 9 targets",
         "q=memory-limits&show=blocked": "Showing 1 of 9 targets",
         "q=pinned-images": "Showing 7 of 9 targets",
         "view=objects&q=guard-rails&show=blocked": "Showing 5 of 6 objects",
-        "view=edits": "Deployment payments loses limits.memory (and 4 other changes)",
-        "view=edits&q=limit": "loses limits.memory (and 4 other changes) eu-central-02",
-        "view=edits&q=sessions": "Showing 1 of 7 rows",
+        "view=groups": "Deployment payments loses limits.memory (and 4 other changes)",
+        "view=groups&q=limit": "loses limits.memory (and 4 other changes) eu-central-02",
+        "view=groups&q=sessions": "Showing 1 of 7 rows",
         "view=objects": "Deployment payments modified 1 5 2 5 targets eu-central-02",
         "view=objects&q=deployment": "Showing 3 of 6 objects",
     }
@@ -47,19 +47,19 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     assert re.search(r"expired \d+\.\d s", await read_page(client, path))
 
 
-async def test_the_dialog_counts_edits_as_the_tab_does(fleet: Fleet) -> None:
+async def test_the_dialog_counts_groups_as_the_tab_does(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
-    assert "Edits 4" in await read_page(client, path)
-    dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
+    assert "Groups 4" in await read_page(client, path)
+    dialog = f"{path}/dialog?group={await find_target(client, path, 'eu-central-02')}"
     for filters in ("", "&environment=production"):
-        assert "Edit 2 of 4" in await read_page(client, dialog + filters)
-    errored = f"{path}/dialog?edit={await find_target(client, path, 'af-south-01')}"
+        assert "Group 2 of 4" in await read_page(client, dialog + filters)
+    errored = f"{path}/dialog?group={await find_target(client, path, 'af-south-01')}"
     assert not re.search(r"\d of \d", await read_page(client, errored))
 
 
 async def test_the_dialog_shows_all_changes_and_folds_version_labels(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
-    dialog = f"{path}/dialog?edit={await find_target(client, path, 'eu-central-02')}"
+    dialog = f"{path}/dialog?group={await find_target(client, path, 'eu-central-02')}"
     text = await read_page(client, dialog)
     in_order = (
         "no memory limit values/eu.yaml:41",
@@ -72,7 +72,7 @@ async def test_the_dialog_shows_all_changes_and_folds_version_labels(fleet: Flee
     assert "targetRevision" not in text
     for query in ("kind=cr", "object=Application/argocd/storefront"):
         assert "+ targetRevision: 2.31.0" in await read_page(client, f"{dialog}&{query}")
-    assert (await client.get(f"{path}?edit=x")).status_code == 404
+    assert (await client.get(f"{path}?group=x")).status_code == 404
 
 
 @pytest.mark.parametrize(
@@ -89,28 +89,28 @@ async def test_a_result_without_a_diff_is_never_shown_as_unchanged(
     fleet.outcome = outcome
     client = await fleet.sign_in()
     path = await fleet.plan(environment_selector='environment.name == "staging"')
-    text = await read_page(client, f"{path}?edit={await find_target(client, path, 'stage-01')}")
+    text = await read_page(client, f"{path}?group={await find_target(client, path, 'stage-01')}")
     assert message in text
     assert "no changes" not in (text + await read_page(client, "/w/shop")).lower()
 
 
 @pytest.mark.slow
-async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_edits(
+async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_groups(
     fleet: Fleet,
 ) -> None:
     client, path = await fleet.sign_in("viewer"), await fleet.plan(github=PULL_REQUEST)
-    digests = re.findall('data-review="(.*?)"', (await client.get(f"{path}?view=edits")).text)
+    digests = re.findall('data-review="(.*?)"', (await client.get(f"{path}?view=groups")).text)
     for digest in digests:
         await client.post(f"{path}/reviews", data={"digest": digest, "reviewed": "true"})
-    assert "4 of 4 reviewed" in await read_page(client, f"{path}?view=edits")
-    assert "0 of 4 reviewed" in await read_page(await fleet.sign_in("admin"), f"{path}?view=edits")
+    assert "4 of 4 reviewed" in await read_page(client, f"{path}?view=groups")
+    assert "0 of 4 reviewed" in await read_page(await fleet.sign_in("admin"), f"{path}?view=groups")
     await fleet.put_clusters({"stage-01": "no volume", "eu-west-02": "common"})
     pushed = await fleet.plan(github=NEXT_PUSH)
     text = await read_page(client, f"{pushed}?show=new")
     assert "3 of 4 reviewed" in text
     assert "Showing 2 of 10 targets" in text
-    assert "new on 1 target" in await read_page(client, f"{pushed}?view=edits")
-    assert "Open the newer plan" in await read_page(client, f"{path}?view=edits")
+    assert "new on 1 target" in await read_page(client, f"{pushed}?view=groups")
+    assert "Open the newer plan" in await read_page(client, f"{path}?view=groups")
     await client.post(f"{pushed}/reviews", data={"digest": digests[1], "reviewed": "false"})
     assert "2 of 4 reviewed" in await read_page(client, pushed)
     assert (await client.post(f"{path}/reviews", data={"digest": "x"})).status_code == 404
@@ -118,7 +118,7 @@ async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_edits
 
 async def test_only_the_role_of_the_policy_can_override(fleet: Fleet) -> None:
     planner, admin, path = await fleet.sign_in("planner"), await fleet.sign_in(), await fleet.plan()
-    dialog = f"{path}?edit={await find_target(admin, path, 'eu-central-02')}"
+    dialog = f"{path}?group={await find_target(admin, path, 'eu-central-02')}"
     form = {"rule": "memory-limits", "reason": "load test"}
     assert "/overrides" in (await admin.get(dialog)).text
     assert "/overrides" not in (await planner.get(dialog)).text
@@ -151,18 +151,18 @@ async def test_the_dialog_of_an_outdated_plan_warns_and_offers_no_override(fleet
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     newer = await fleet.submit(github=NEXT_PUSH)
     target = await find_target(client, path, "eu-central-02")
-    dialog = (await client.get(f"{path}/dialog?edit={target}")).text
+    dialog = (await client.get(f"{path}/dialog?group={target}")).text
     assert f'out of date. <a href="{newer.id}">' in dialog
     assert "Override" not in dialog
 
 
-async def test_a_rule_that_passes_on_some_targets_does_not_split_an_edit(fleet: Fleet) -> None:
+async def test_a_rule_that_passes_on_some_targets_does_not_split_a_group(fleet: Fleet) -> None:
     await fleet.put_clusters({"edge-01": "common"})  # the policy excludes it
     client, path = await fleet.sign_in(), await fleet.plan()
-    assert "4 targets" in await read_page(client, f"{path}?view=edits")
+    assert "4 targets" in await read_page(client, f"{path}?view=groups")
     assert "Showing 0 of 10" in await read_page(client, f"{path}?q=edge+pinned-images")
     checked, excluded = [
-        await read_page(client, f"{path}/dialog?edit={await find_target(client, path, name)}")
+        await read_page(client, f"{path}/dialog?group={await find_target(client, path, name)}")
         for name in ("stage-02", "edge-01")
     ]
     assert "2 rules passed on staging / stage-02" in checked

@@ -16,11 +16,11 @@ from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path, make_
 from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 
 
-async def retry(fleet: Fleet, path: str, edit: str = "") -> Plan:
+async def retry(fleet: Fleet, path: str, group: str = "") -> Plan:
     """Fix all errors, request a retry, and complete it."""
     fleet.errors.clear()
     fleet.planned.clear()
-    response = await (await fleet.sign_in("planner")).post(f"{path}/retries", data={"edit": edit})
+    response = await (await fleet.sign_in("planner")).post(f"{path}/retries", data={"group": group})
     async with fleet.api.store.begin() as tx:
         plan = await tx.get_plan(PlanId(response.headers["location"].rpartition("/")[2]))
     assert plan
@@ -75,7 +75,7 @@ async def test_a_retry_plans_a_target_again_if_its_rules_have_changed(fleet: Fle
     await fleet.put_items([replace(policy, rules=policy.rules[1:])])
     plan = await retry(fleet, path)
     assert len(fleet.planned) == 9
-    text = await read_page(await fleet.sign_in(), f"{get_page_path(plan)}?view=edits")
+    text = await read_page(await fleet.sign_in(), f"{get_page_path(plan)}?view=groups")
     assert "by pinned-images" in text
 
 
@@ -94,12 +94,12 @@ async def test_a_retry_keeps_an_unsupported_target_unless_rules_apply(
 async def test_only_a_planner_can_retry_and_only_the_newest_plan(fleet: Fleet) -> None:
     client, path = await fleet.sign_in("planner"), await fleet.plan(github=PULL_REQUEST)
     assert (await (await fleet.sign_in("viewer")).post(f"{path}/retries")).status_code == 403
-    assert "Plan again" in await read_page(client, f"{path}?view=edits")
+    assert "Plan again" in await read_page(client, f"{path}?view=groups")
     assert "Plan 2 errored targets again" in await read_page(client, f"{path}?view=targets")
     computing = await fleet.submit(github=NEXT_PUSH)
     await fleet.advance(computing, 1)
     for page in (path, get_page_path(computing)):
-        assert "Plan again" not in await read_page(client, f"{page}?view=edits")
+        assert "Plan again" not in await read_page(client, f"{page}?view=groups")
         assert (await client.post(f"{page}/retries")).status_code == 409
 
 

@@ -211,7 +211,7 @@ async def test_a_hostile_name_is_text_and_a_new_name_is_no_second_person(login: 
         browser = await login.sign_in(sub=sub, preferred_username=name)
         await browser.post(f"{path}/overrides", data={"rule": "memory-limits", "reason": "ok"})
     target = await find_target(browser, path, "eu-central-02")
-    dialog = (await browser.get(f"{path}/dialog?edit={target}")).text
+    dialog = (await browser.get(f"{path}/dialog?group={target}")).text
     assert r"&lt;b&gt;kim \u202e\u0000xxx" in dialog
     assert "lee" in dialog
     assert [text for text in ("<b>kim", "x" * 100, "renamed") if text in dialog] == []

@@ -46,7 +46,7 @@ async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet
     assert (document["status"], document["summary"], document["targets"]) == ("computing", None, [])
     texts = {
         "events": b"".join([await anext(events) for _ in range(5)]).decode(),
-        "page": await read_page(browser, f"{page}?edit={target.target.id}"),
+        "page": await read_page(browser, f"{page}?group={target.target.id}"),
         "comment": format_comment(report),
         "check": f"{check.summary} {check.text}",
     }
@@ -73,7 +73,7 @@ async def test_no_report_says_that_a_canceled_plan_is_computing(
     write_stored_plan(CommitReport.from_plan(report), Output.TABLE)
     for text in (
         await read_page(client, get_page_path(plan)),
-        await read_page(client, f"{get_page_path(plan)}?view=edits"),
+        await read_page(client, f"{get_page_path(plan)}?view=groups"),
         format_comment(report),
         make_plan_check(report).summary,
         capsys.readouterr().out,

@@ -3,12 +3,12 @@
 
 const SEARCH_DELAY_MS = 150;
 const RECONNECT_DELAY_MS = 2000;
-const DIALOG_PARAMETERS = { edit: "", kind: "", object: "" };
+const DIALOG_PARAMETERS = { group: "", kind: "", object: "" };
 const dialog = document.getElementById("dialog");
 const results = document.getElementById("results");
 const toast = document.getElementById("toast");
 
-const hasEdit = (url) => new URLSearchParams(url.search).has("edit");
+const hasGroup = (url) => new URLSearchParams(url.search).has("group");
 
 function buildUrl(parameters) {
   const url = new URL(location);
@@ -32,10 +32,10 @@ function onFailure(element, handle) {
 // Dialog
 
 async function loadDialog() {
-  if (!hasEdit(location)) return dialog.close();
+  if (!hasGroup(location)) return dialog.close();
   const url = `${location.pathname}/dialog${location.search}`;
   await htmx.ajax("GET", url, { source: dialog, target: dialog });
-  if (hasEdit(location)) revealDialog();
+  if (hasGroup(location)) revealDialog();
 }
 
 function revealDialog() {
@@ -48,7 +48,7 @@ function revealDialog() {
 
 // An open dialog is one entry in the history, so that the Back button closes it.
 function openDialog(url) {
-  history[hasEdit(location) ? "replaceState" : "pushState"](null, "", url);
+  history[hasGroup(location) ? "replaceState" : "pushState"](null, "", url);
   loadDialog();
 }
 
@@ -78,7 +78,7 @@ async function applyFilters(form) {
   showToast("");
   const options = { source: results, select: "#results", swap: "outerMorph" };
   await htmx.ajax("GET", location.href, options);
-  // Morphing can reuse a clicked checkbox for another edit, and only updates its attributes.
+  // Morphing can reuse a clicked checkbox for another change group, and only updates its attributes.
   for (const box of results.querySelectorAll("[data-review]")) box.checked = box.defaultChecked;
 }
 
@@ -143,9 +143,9 @@ document.addEventListener("click", (event) => {
   const link = event.target.closest("a[href^='?']");
   if (event.target.matches("[data-close]")) closeDialog();
   else if (event.target.matches("[data-retry]")) loadDialog();
-  else if (link && hasEdit(link)) {
-    const { edit, kind, object } = Object.fromEntries(new URLSearchParams(link.search));
-    openDialog(buildUrl({ edit, kind, object }));
+  else if (link && hasGroup(link)) {
+    const { group, kind, object } = Object.fromEntries(new URLSearchParams(link.search));
+    openDialog(buildUrl({ group, kind, object }));
   } else return;
   event.preventDefault();
 });

@@ -1,4 +1,4 @@
--- Browser sessions, reviewed edits and lists of plans.
+-- Browser sessions, reviewed change groups and lists of plans.
 
 -- The stored plans and the expired ones, as one table.
 -- columns: listed_plans
@@ -19,7 +19,7 @@ VALUES (%(digest)s, %(token_id)s, %(identity)s, %(expires_at)s, %(is_code)s)
 DELETE FROM browser_session WHERE digest = %(digest)s AND is_code = %(is_code)s
 RETURNING token_id, identity, expires_at
 
--- name: reviewed_edits
+-- name: reviewed_groups
 SELECT digest FROM reviewed_edit WHERE deployment_id = %(deployment_id)s AND person = %(person)s
 
 -- name: insert_review

@@ -1,4 +1,4 @@
-"""Group targets with equal changes, so that reviewers read a few edits instead of 200 targets."""
+"""Group targets with equal changes, so that reviewers read a few groups instead of 200 targets."""
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
@@ -31,7 +31,7 @@ from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count, join_names, pluralize
 
 MANY_TARGETS = 20
-"""With more targets, reports have a row for each edit instead of each target."""
+"""With more targets, reports have a row for each change group instead of each target."""
 UNDEPLOYED = "Merged, not yet deployed"
 """The label of changes that a pull request doesn't cause."""
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
@@ -41,8 +41,9 @@ _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 class SharedChange:
     """One change of an object, and the targets that get it.
 
-    All edits that contain this change refer to the same instance. `variants` has one entry for each
-    of `targets`, because the namespace and the diff's context lines may differ between targets.
+    All change groups that contain this change refer to the same instance. `variants` has one entry
+    for each of `targets`, because the namespace and the diff's context lines may differ between
+    targets.
 
     A diff that lists no objects, such as one of Helm values, also counts as a change. Its `kind` is
     empty, and its name is the kind of the result, such as `values`.
@@ -78,7 +79,7 @@ class SharedChange:
 
 
 @dataclass(frozen=True)
-class Edit:
+class ChangeGroup:
     """A group of targets, and the changes that each of them gets, the most dangerous first."""
 
     targets: tuple[TargetRollup, ...]
@@ -86,12 +87,12 @@ class Edit:
 
     @property
     def category(self) -> TargetCategory:
-        """Return the category of the edit's targets, which is the same for all of them."""
+        """Return the category of the change group's targets, which is the same for all of them."""
         return classify_target(self.targets[0])
 
     @cached_property
     def digest(self) -> str:
-        """Return a digest of the targets and changes, to recognize this edit in another plan.
+        """Return a digest of the targets and changes, to recognize this group in another plan.
 
         It includes the hashes of the full content, so it changes even if only a masked or
         suppressed value does.
@@ -105,7 +106,7 @@ class Edit:
         """Return the digest for "Reviewed" marks. A mark is valid while the digest is the same.
 
         Normally it includes only the changes and the failed rules, so a mark stays valid when
-        targets join or leave the edit. It includes more in two cases:
+        targets join or leave the change group. It includes more in two cases:
 
         - If an object is deleted or replaced: each target, and the hashes of its full content.
         - If the diffs hide something, such as a secret: each environment, and the hashes of its
@@ -131,7 +132,7 @@ class Edit:
 
     @property
     def rank(self) -> float:
-        """Return a sort key that puts edits with risky changes, errors or denials first."""
+        """Return a sort key that puts change groups with risky changes, errors or denials first."""
         rank = rank_by_risk(self.changes[0].change) if self.changes else len(RANKS)
         has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
@@ -180,7 +181,7 @@ class Edit:
         return sentence
 
     def _choose_main_fact(self) -> Fact:
-        """Prefer a dangerous fact, and then a rare one, so that titles tell edits apart."""
+        """Prefer a dangerous fact, and then a rare one, so that titles tell change groups apart."""
         target_counts = {id(entry.change): len(entry.targets) for entry in self.changes}
         object_counts = Counter(fact.predicate for _, fact in self.facts)
 
@@ -192,62 +193,70 @@ class Edit:
         return min(self.facts, key=rank)[1]
 
 
-def group_edits(targets: Sequence[TargetRollup]) -> tuple[Edit, ...]:
+def group_by_changes(targets: Sequence[TargetRollup]) -> tuple[ChangeGroup, ...]:
     """Group targets with identical changes, the riskiest first, and then the largest."""
     groups: dict[Hashable, tuple[list[TargetRollup], list[SharedChange]]] = {}
     for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
         key = _make_status_key(rollup), frozenset(changes)
         members, _ = groups.setdefault(key, ([], changes))
         members.append(rollup)
-    edits = [
-        Edit(tuple(members), tuple(sorted(changes, key=lambda entry: rank_by_risk(entry.change))))
+    change_groups = [
+        ChangeGroup(
+            tuple(members), tuple(sorted(changes, key=lambda entry: rank_by_risk(entry.change)))
+        )
         for members, changes in groups.values()
     ]
-    return tuple(sorted(edits, key=lambda edit: (edit.rank, -len(edit.targets))))
+    return tuple(
+        sorted(
+            change_groups, key=lambda change_group: (change_group.rank, -len(change_group.targets))
+        )
+    )
 
 
-def list_shared_changes(edits: Sequence[Edit]) -> list[SharedChange]:
-    """Return each distinct change of the edits once."""
-    return list(dict.fromkeys(change for edit in edits for change in edit.changes))
+def list_shared_changes(groups: Sequence[ChangeGroup]) -> list[SharedChange]:
+    """Return each distinct change of the change groups once."""
+    return list(dict.fromkeys(change for group in groups for change in group.changes))
 
 
-def count_images(edits: Sequence[Edit]) -> Counter[str]:
+def count_images(groups: Sequence[ChangeGroup]) -> Counter[str]:
     """Count the targets that get each new image, such as `prometheus v3.8.0 → v3.14.0`."""
 
     def list_images(change: ResourceChange) -> Iterable[str]:
         is_input = change.result_kind in (UNRENDERED, VALUES)
         return () if is_input else list_new_images(change)
 
-    return _count_targets(edits, list_images)
+    return _count_targets(groups, list_images)
 
 
-def list_possible_images(edits: Sequence[Edit]) -> list[str]:
+def list_possible_images(groups: Sequence[ChangeGroup]) -> list[str]:
     """Return the new images in changed inputs that weren't rendered. Targets may not get them."""
-    changes = (entry.change for entry in list_shared_changes(edits))
+    changes = (entry.change for entry in list_shared_changes(groups))
     inputs = (change for change in changes if change.result_kind == UNRENDERED)
     return list(dict.fromkeys(image for change in inputs for image in list_new_images(change)))
 
 
-def count_charts(edits: Sequence[Edit], files: Iterable[ChangedFile] = ()) -> Counter[str]:
+def count_charts(groups: Sequence[ChangeGroup], files: Iterable[ChangedFile] = ()) -> Counter[str]:
     """Count the targets that get each new version of a chart, such as `redis 19.6.4 → 20.0.1`."""
     dependents = {(chart, id) for file in files for chart in file.charts for id in file.targets}
     counts = Counter(chart for chart, _ in sorted(dependents))
-    return _count_targets(edits, list_new_charts) + counts
+    return _count_targets(groups, list_new_charts) + counts
 
 
-def count_artifacts(edits: Sequence[Edit]) -> Counter[str]:
+def count_artifacts(groups: Sequence[ChangeGroup]) -> Counter[str]:
     """Count the targets that get each new version of an OCI artifact."""
-    return _count_targets(edits, list_new_artifacts)
+    return _count_targets(groups, list_new_artifacts)
 
 
 def _count_targets(
-    edits: Sequence[Edit], describe: Callable[[ResourceChange], Iterable[str]]
+    groups: Sequence[ChangeGroup], describe: Callable[[ResourceChange], Iterable[str]]
 ) -> Counter[str]:
     """Count the targets for each text that `describe` returns for one of their changes."""
-    texts = {entry: list(describe(entry.change)) for entry in list_shared_changes(edits)}
+    texts = {entry: list(describe(entry.change)) for entry in list_shared_changes(groups)}
     counts = Counter[str]()
-    for edit in edits:
-        counts.update({text: len(edit.targets) for entry in edit.changes for text in texts[entry]})
+    for group in groups:
+        counts.update(
+            {text: len(group.targets) for entry in group.changes for text in texts[entry]}
+        )
     return counts
 
 
@@ -289,12 +298,12 @@ def is_blocked(rollup: TargetRollup) -> bool:
     return any(verdict.blocks for verdict in rollup.verdicts)
 
 
-def describe_edits(edits: Sequence[Edit]) -> str:
+def describe_groups(groups: Sequence[ChangeGroup]) -> str:
     """Count the targets: `Of 197 targets, 181 change, 16 don't change`."""
     counts = Counter[TargetCategory]()
-    for edit in edits:
-        counts[edit.category] += len(edit.targets)
-    wait_state = describe_unsettled(edit.targets[0] for edit in edits)
+    for group in groups:
+        counts[group.category] += len(group.targets)
+    wait_state = describe_unsettled(group.targets[0] for group in groups)
     parts = (
         (counts[TargetCategory.CHANGED], "changes", "change"),
         (counts[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
@@ -348,7 +357,7 @@ def _list_changes(rollup: TargetRollup) -> Iterator[ResourceChange]:
 
 
 def _list_restarting(rollup: TargetRollup) -> set[str]:
-    """Return the titles without namespaces, in which targets with the same edit may differ."""
+    """Return the titles without namespaces, in which targets of one change group may differ."""
     titles = {finding.object for finding in rollup.findings if finding.check == Check.RESTART}
     return {change.short_title for change in rollup.resources if change.title in titles}
 
@@ -362,7 +371,7 @@ def _has_unlisted_changes(rollup: TargetRollup) -> bool:
 
 
 def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
-    """Return what targets must have in common, besides their changes, to share an edit.
+    """Return what targets must have in common, besides their changes, to share a change group.
 
     That is their status and its message, the kinds of results that may have changes, the
     verdicts of the rules that didn't pass, and what the changes break.

@@ -9,7 +9,7 @@ from foretell.model.result import ResourceChange
 from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
-from foretell.report.edits import SharedChange
+from foretell.report.change_groups import SharedChange
 from foretell.report.headline import DisplayStatus
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
 from foretell.report.hunks import list_hunks, sort_hunks
@@ -99,7 +99,7 @@ class ObjectView:
         return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.bumps_if_version_only)
 
 
-class EditView:
+class GroupView:
     """The dialog for one target. It shows one kind of result at a time, such as `manifest`.
 
     `objects` has all the target's changes. `diffs` has only the changes of the selected `kind`.
@@ -127,17 +127,17 @@ class EditView:
                 lines_left -= line_count
 
 
-def find_inline_diff(plan: TargetsView) -> EditView | None:
+def find_inline_diff(plan: TargetsView) -> GroupView | None:
     """Return the view of the plan's only change group, if its diffs are short enough to inline."""
-    changed = [row for row in plan.edits if DisplayStatus.CHANGED in row.statuses]
+    changed = [row for row in plan.groups if DisplayStatus.CHANGED in row.statuses]
     if plan.is_computing or len(changed) != 1:
         return None
 
     (group,) = changed
-    line_count = sum(entry.change.diff.count("\n") for entry in group.edit.changes)
+    line_count = sum(entry.change.diff.count("\n") for entry in group.group.changes)
     if not 0 < line_count <= MAX_INLINE_LINES:
         return None
-    return EditView(plan, group.targets[0], Query())
+    return GroupView(plan, group.targets[0], Query())
 
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
@@ -150,11 +150,11 @@ def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
 
 def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
     """Return a target's diffs, minor ones last."""
-    edit, rollup = target.edit_row.edit, target.rollup
+    group, rollup = target.group_row.group, target.rollup
     # Take each change's kind from its result, because agents may leave `change.result_kind` empty.
     kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
     objects = []
-    for shared_change in edit.changes:
+    for shared_change in group.changes:
         variants = zip(shared_change.targets, shared_change.variants, strict=True)
         change = next(variant for other_rollup, variant in variants if other_rollup is rollup)
         kind = get_kind_label(kinds.get(id(change), change.result_kind))

@@ -1,4 +1,4 @@
-"""Targets with the same changes share one edit."""
+"""Targets with the same changes share one change group."""
 
 from dataclasses import replace
 from operator import eq
@@ -9,9 +9,9 @@ from foretell.model.impact import assess_change
 from foretell.model.plan import ResultId
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetState, aggregate_targets
-from foretell.report.edits import Edit, describe_edits, group_edits
+from foretell.report.change_groups import ChangeGroup, describe_groups, group_by_changes
 from foretell.report.markdown.table import format_table_row
-from foretell.report.rows import EDIT_COLUMNS
+from foretell.report.rows import GROUP_COLUMNS
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 IMAGE = ("spec:\n  image: web:1\n", "spec:\n  image: web:2\n")
@@ -26,32 +26,32 @@ def make_cluster(name: str, *changes: ResourceChange) -> TargetState:
     return make_target("production", name, make_invocation(make_result("manifest", *changes)))
 
 
-def group_targets(*targets: TargetState) -> tuple[Edit, ...]:
-    return group_edits(aggregate_targets(targets))
+def group_targets(*targets: TargetState) -> tuple[ChangeGroup, ...]:
+    return group_by_changes(aggregate_targets(targets))
 
 
-def test_equal_targets_share_an_edit_and_each_title_is_true_by_itself() -> None:
+def test_equal_targets_share_a_group_and_each_title_is_true_by_itself() -> None:
     release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
     common = [make_cluster(f"eu-{number}", release) for number in range(5)]
-    edits = group_targets(*common, make_cluster("us-1", release, limits), make_cluster("us-2"))
-    assert [(edit.title, len(edit.targets)) for edit in edits] == [
+    groups = group_targets(*common, make_cluster("us-1", release, limits), make_cluster("us-2"))
+    assert [(group.title, len(group.targets)) for group in groups] == [
         ("Deployment `web` gets the image 1 → 2", 5),
         ("Deployment `payments` loses `limits.memory` (and 1 other change)", 1),
         ("No changes", 1),
     ]
-    assert describe_edits(edits) == "Of 7 targets, 6 change, 1 doesn't change"
+    assert describe_groups(groups) == "Of 7 targets, 6 change, 1 doesn't change"
 
 
-def test_the_digest_of_an_edit_stays_if_other_targets_change() -> None:
+def test_the_digest_of_a_group_stays_if_other_targets_change() -> None:
     release, limits = make_update("web", IMAGE), make_update("payments", MEMORY)
     (first,) = group_targets(make_cluster("eu-1", release))
-    edits = group_targets(make_cluster("eu-1", release), make_cluster("eu-3", limits))
-    assert first.digest == edits[0].digest != edits[1].digest
+    groups = group_targets(make_cluster("eu-1", release), make_cluster("eu-3", limits))
+    assert first.digest == groups[0].digest != groups[1].digest
     in_other_order = group_targets(make_cluster("eu-1", limits, release))[0]
     assert in_other_order.digest == group_targets(make_cluster("eu-1", release, limits))[0].digest
 
 
-def test_the_same_change_in_another_namespace_is_the_same_edit() -> None:
+def test_the_same_change_in_another_namespace_is_the_same_group() -> None:
     release = make_update("web", IMAGE)
     assert (
         len(
@@ -64,7 +64,7 @@ def test_the_same_change_in_another_namespace_is_the_same_edit() -> None:
     )
 
 
-def test_each_edit_has_all_its_changes_and_the_most_dangerous_is_first() -> None:
+def test_each_group_has_all_its_changes_and_the_most_dangerous_is_first() -> None:
     release = make_update("web", IMAGE)
     volume = make_change(Action.DELETE, "PersistentVolumeClaim/shop/data", "a: 1\n", "")
     deleting, releasing = group_targets(
@@ -75,7 +75,7 @@ def test_each_edit_has_all_its_changes_and_the_most_dangerous_is_first() -> None
     assert deleting.title == "PersistentVolumeClaim `data` is deleted (and 1 other change)"
 
 
-def test_line_numbers_do_not_split_an_edit() -> None:
+def test_line_numbers_do_not_split_a_group() -> None:
     shifted = make_update("web", ("a: 1\n" + IMAGE[0], "a: 1\n" + IMAGE[1]))
     assert (
         len(group_targets(make_cluster("a", make_update("web", IMAGE)), make_cluster("b", shifted)))
@@ -94,14 +94,14 @@ def test_line_numbers_do_not_split_an_edit() -> None:
         ("rules:\n- deny\n", "rules:\n- allow\n- deny\n", "rules:\n- deny\n- allow\n"),
     ],
 )
-def test_equal_lines_in_different_places_are_different_edits(
+def test_equal_lines_in_different_places_are_different_groups(
     before: str, first: str, second: str
 ) -> None:
     changes = make_update("web", (before, first)), make_update("web", (before, second))
     assert len(group_targets(*map(make_cluster, "ab", changes))) == 2
 
 
-def test_a_kept_object_and_a_deleted_one_are_different_edits() -> None:
+def test_a_kept_object_and_a_deleted_one_are_different_groups() -> None:
     deleted = make_change(Action.DELETE, "Secret/shop/a", "a: 1\n", "")
     assert (
         len(
@@ -120,15 +120,15 @@ def test_digests_differ_if_only_a_masked_value_differs(has_hash: bool) -> None:
     def list_digests(result_id: str, content: str) -> list[str]:
         result = make_result("manifest", make_update("web", IMAGE), secret)
         result = replace(result, id=ResultId(result_id), content_hash=content if has_hash else "")
-        (edit,) = group_targets(make_target("production", "eu", make_invocation(result)))
-        return [edit.digest, *(shared.digest for shared in edit.changes)]
+        (group,) = group_targets(make_target("production", "eu", make_invocation(result)))
+        return [group.digest, *(shared.digest for shared in group.changes)]
 
     first = list_digests("1", "k1:a")
     assert list(map(eq, first, list_digests("2", "k1:b"))) == [False, True, False]
     assert (first == list_digests("2", "k1:a")) is has_hash
 
 
-def test_the_digest_of_an_edit_differs_if_it_reaches_another_target() -> None:
+def test_the_digest_of_a_group_differs_if_it_reaches_another_target() -> None:
     release = make_update("web", IMAGE)
     assert (
         group_targets(make_cluster("a", release))[0].digest
@@ -143,7 +143,7 @@ def test_the_digest_of_an_edit_differs_if_it_reaches_another_target() -> None:
         (make_change(Action.DELETE, "ConfigMap/shop/a", "a: 1\n", ""), False),
     ],
 )
-def test_a_review_stays_valid_for_a_new_target_unless_the_edit_deletes(
+def test_a_review_stays_valid_for_a_new_target_unless_the_group_deletes(
     reviewed: ResourceChange, is_preserved: bool
 ) -> None:
     (before,) = group_targets(make_cluster("a", reviewed))
@@ -177,24 +177,24 @@ def test_a_review_covers_hidden_content(value: str, suppressed: int, is_preserve
 )
 def test_a_title_lists_or_counts_the_objects_with_the_same_change(names: str, subject: str) -> None:
     updates = (make_update(name, IMAGE) for name in names)
-    (edit,) = group_targets(make_cluster("eu", *updates, make_update("z", MEMORY)))
-    assert edit.title == f"{subject} get the image web 1 → 2 (and 1 other change)"
+    (group,) = group_targets(make_cluster("eu", *updates, make_update("z", MEMORY)))
+    assert group.title == f"{subject} get the image web 1 → 2 (and 1 other change)"
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:
     other = make_target(
         "production", "us-1", make_invocation(make_result("manifest"), make_result("unrendered"))
     )
-    (edit,) = group_targets(make_cluster("eu-1"), other)
-    assert edit.title == "No changes"
+    (group,) = group_targets(make_cluster("eu-1"), other)
+    assert group.title == "No changes"
 
 
-def test_an_unknown_edit_does_not_repeat_its_status_in_the_details() -> None:
+def test_an_unknown_group_does_not_repeat_its_status_in_the_details() -> None:
     result = replace(make_result("manifest"), has_changes=None)
-    (edit,) = group_targets(make_target("production", "us-1", make_invocation(result)))
-    assert format_table_row(EDIT_COLUMNS, edit).endswith("| Unknown | — |")
+    (group,) = group_targets(make_target("production", "us-1", make_invocation(result)))
+    assert format_table_row(GROUP_COLUMNS, group).endswith("| Unknown | — |")
 
 
 def test_a_title_says_that_a_key_is_set() -> None:
-    (edit,) = group_targets(make_cluster("a", make_update("web", (MEMORY[1], MEMORY[0]))))
-    assert edit.title == "Deployment `web` gets `limits.memory: 768Mi`"
+    (group,) = group_targets(make_cluster("a", make_update("web", (MEMORY[1], MEMORY[0]))))
+    assert group.title == "Deployment `web` gets `limits.memory: 768Mi`"

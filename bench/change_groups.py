@@ -1,4 +1,4 @@
-"""Group 1,000 targets into edits and write their titles. Baseline: hashing their diffs once."""
+"""Group 1,000 targets by their changes, and write titles. Baseline: hashing their diffs once."""
 
 import hashlib
 import time
@@ -9,14 +9,14 @@ from bench import Line
 from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
-from foretell.report.edits import group_edits
+from foretell.report.change_groups import group_by_changes
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 TARGETS = 1_000
 OBJECTS = 20
 LINES = 50
 """Changed lines of each object, so that a target has 100 kB of diffs."""
-EDITS = 6
+GROUPS = 6
 ROUNDS = 3
 
 
@@ -25,14 +25,14 @@ def run() -> Iterator[Line]:
     note = (
         f"CPU time: grouping and titles {grouping * 1000:.0f} ms, SHA-256 {hashing * 1000:.0f} ms"
     )
-    yield Line("edits of 1,000 targets with 100 kB each", grouping / hashing, 2, note)
+    yield Line("change groups of 1,000 targets with 100 kB each", grouping / hashing, 2, note)
 
 
 def _measure() -> tuple[float, float]:
     """Return the seconds for grouping and for hashing."""
     targets = _make_targets()
     started = time.process_time()
-    assert len([edit.title for edit in group_edits(targets)]) == EDITS
+    assert len([group.title for group in group_by_changes(targets)]) == GROUPS
     grouped = time.process_time()
     for row in targets:
         for resource in row.resources:
@@ -42,13 +42,13 @@ def _measure() -> tuple[float, float]:
 
 def _make_targets() -> tuple[TargetRollup, ...]:
     common = [_make_change(f"app-{number}", "new") for number in range(1, OBJECTS)]
-    variants = [_make_change("app-0", f"new-{number}") for number in range(EDITS)]
+    variants = [_make_change("app-0", f"new-{number}") for number in range(GROUPS)]
     targets = []
     for number in range(TARGETS):
         # Each target has its own copy of the texts, as after reading them from the database.
         changes = (
             replace(resource, diff=resource.diff.encode().decode())
-            for resource in (variants[number % EDITS], *common)
+            for resource in (variants[number % GROUPS], *common)
         )
         targets.append(
             make_target(
