@@ -12,7 +12,7 @@ from bench import Line
 from foretell.cli.demo.repository import DemoRepository, make_repository
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.client import inspect_helm
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done
 from foretell.system.git import Checkouts
@@ -104,7 +104,7 @@ def _make_context(repository: DemoRepository, replicas: int) -> DispatchContext:
     }
     base, head = (
         make_side(
-            config, variables={"replicas": replicas}, source=Source(str(repository.path), sha)
+            config, variables={"replicas": replicas}, checkout=Checkout(str(repository.path), sha)
         )
         for sha in (repository.base, repository.head)
     )

@@ -9,7 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from bench import Line
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Pending
 from foretell.system.clock import SystemClock
@@ -101,7 +101,7 @@ def _make_context(folder: Path, workspace: str) -> DispatchContext:
         "template": {"workspace": workspace, "variables": {"replicas": 3}},
         "repository": {"url": "."},
     }
-    side = make_side(config, source=Source(str(folder / "repository"), ""))
+    side = make_side(config, checkout=Checkout(str(folder / "repository"), ""))
     context = make_context("terraform-cloud", current=None, proposed=side)
     return replace(context, invocation_id=InvocationId(workspace))
 

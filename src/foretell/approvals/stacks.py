@@ -32,13 +32,13 @@ from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory
 from foretell.model.approvers import ApproverRule
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
-from foretell.system.sources import Sources
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tree import safe_join
 from foretell.terraform.driver import EXIT_CODE_CHANGES
 from foretell.terraform.execution.approved import (
@@ -195,8 +195,8 @@ class MergedRepository:
     async def _fan_out(
         self, inventories: RevisionInventories, base: str, head: str
     ) -> list[DispatchContext]:
-        sources, contexts = (Source(str(self.root), base), Source(str(self.root), head)), []
-        for inputs in inventories.make_plan_inputs(*sources):
+        checkouts, contexts = (Checkout(str(self.root), base), Checkout(str(self.root), head)), []
+        for inputs in inventories.make_plan_inputs(*checkouts):
             plan = await self.runner.prepare(inventories.head.workspace, PlanRequest(head), inputs)
             if plan.plan.status is PlanStatus.FAILED:
                 raise InvalidRequest(f"{inputs.deployment.name}: {plan.plan.message}")
@@ -204,8 +204,8 @@ class MergedRepository:
         return [context for context in contexts if context.agent.type == TerraformAgent.type]
 
     async def _check_out(self, commit: str) -> RepositoryRevision:
-        sources = Sources(self.stack_runner.tools.settings)
-        folder = await sources.check_out_source(Source(str(self.root), commit))
+        checkouts = CheckoutProvider(self.stack_runner.tools.settings)
+        folder = await checkouts.check_out(Checkout(str(self.root), commit))
         path = choose_inventory_path(self.inventory_paths, folder)
         return RepositoryRevision(commit[:12], folder, find_inventory(folder, path))
 

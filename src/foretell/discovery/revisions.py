@@ -49,7 +49,7 @@ from foretell.inventory.load.schema import (
 )
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
-from foretell.model.context import Source, merge_config
+from foretell.model.context import Checkout, merge_config
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
@@ -147,7 +147,7 @@ class RevisionInventories:
         return list(policies.values())
 
     def make_plan_inputs(
-        self, base_source: Source, head_source: Source, changes: Changes | None = None
+        self, base_checkout: Checkout, head_checkout: Checkout, changes: Changes | None = None
     ) -> list[PlanInputs]:
         """Return the inputs of each deployment of both revisions, sorted by slug.
 
@@ -165,9 +165,9 @@ class RevisionInventories:
             PlanInputs(
                 deployment=deployment,
                 inventory=head.get(slug, Inventory()),
-                source=head_source,
+                checkout=head_checkout,
                 base=base.get(slug, without_deployments),
-                base_source=base_source,
+                base_checkout=base_checkout,
                 changes=changes,
                 assumptions=self.assumptions,
             )

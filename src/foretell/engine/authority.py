@@ -83,7 +83,7 @@ def make_refusal(subject: str) -> InvalidRequest:
 
 def _list_privileges(agent: AgentSpec, side: Side, keys: AgentKeys) -> dict[str, str]:
     """Return a digest of each privilege that a side needs, and its name for messages."""
-    values = asdict(replace(side, version=ANY_VERSION, source=None, clusters=()))
+    values = asdict(replace(side, version=ANY_VERSION, checkout=None, clusters=()))
     privileges = {
         digest("secret", kind, name): f"the secret {name}"
         for _, (kind, name) in find_secret_references(values)

@@ -54,7 +54,7 @@ def _list_inputs(side: Side) -> tuple[Any, ...]:
     templates = (text.partition("}}")[0] for text in _TEMPLATE_START.split(config)[1:])
     paths = sorted({path for template in templates for path in _VARIABLE.findall(template)})
     values = dict(_look_up(variables, path) for path in paths)
-    return config, values, side.source, side.deployment.get("slug")
+    return config, values, side.checkout, side.deployment.get("slug")
 
 
 def _look_up(value: Any, path: str) -> tuple[str, Any]:

@@ -87,7 +87,7 @@ class TargetBuilder:
         self._agent_checks = agent_checks
         clusters = list_argo_clusters(inputs.inventory.resources)
         self._head = _Revision(
-            SideBuilder(inputs.deployment, matches, inputs.source, clusters), inputs.inventory
+            SideBuilder(inputs.deployment, matches, inputs.checkout, clusters), inputs.inventory
         )
         self._base = _find_base_revision(inputs, matches)
         self._identities = BaseIdentities(inputs, matches)
@@ -250,7 +250,7 @@ class TargetBuilder:
             return PlannedInvocation(id, ref, timeout, None, Status.COMPLETED, "", message)
         target = head or base
         assert target is not None, "the target must exist in the head or the base revision"
-        base_source, source = self._inputs.base_source, self._inputs.source
+        base_checkout, source = self._inputs.base_checkout, self._inputs.checkout
         try:
             context = DispatchContext(
                 invocation_id=id,
@@ -262,7 +262,7 @@ class TargetBuilder:
                 head=self._plan.request.github,
                 # Use the base's settings, so that a change can't add an ignore rule for itself.
                 compare=(self._base or self._head).side_builder.deployment.plan.compare,
-                revisions=(base_source, source) if base_source and source else None,
+                revisions=(base_checkout, source) if base_checkout and source else None,
                 plans_all=self._plan.request.plans_all,
                 assumption=self._inputs.assumptions.get(target.resource.identifier),
                 amendments=self._inputs.amendments.get(target.key, ()),
@@ -311,7 +311,7 @@ class TargetBuilder:
             return self._build_deployed_side(spec, head)
         if self._base is None or base is None:
             return None
-        source = self._base.side_builder.source
+        source = self._base.side_builder.checkout
         return self._base.side_builder.build_side(
             base, spec, Version(source.revision if source else "")
         )
@@ -391,6 +391,6 @@ def _find_base_revision(inputs: PlanInputs, matches: SelectorMatcher) -> _Revisi
     for deployment in inputs.base.deployments:
         if deployment.slug == inputs.deployment.slug:
             clusters = list_argo_clusters(inputs.base.resources)
-            side_builder = SideBuilder(deployment, matches, inputs.base_source, clusters)
+            side_builder = SideBuilder(deployment, matches, inputs.base_checkout, clusters)
             return _Revision(side_builder, inputs.base)
     return None

@@ -58,9 +58,9 @@ from foretell.model.result import (
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import MemoryCache, await_both_sides
-from foretell.system.sources import Sources
 from foretell.text.nested import find_strings
 
 C = TypeVar("C", bound=BaseModel)
@@ -403,7 +403,7 @@ def _digest_inputs(context: DispatchContext, *sides: ConfiguredSide[C] | None) -
     """Return a key for all that an agent gets, except for the identity of the target."""
     shared = replace(context, current=None, proposed=None, attempt=0, base_identities=())
     inputs = [
-        side and (side.config.model_dump(), side.raw.version, side.raw.source, side.raw.clusters)
+        side and (side.config.model_dump(), side.raw.version, side.raw.checkout, side.raw.clusters)
         for side in sides
     ]
     secrets = [side and sorted({*side.secrets, *side.placeholders}) for side in sides]
@@ -485,7 +485,7 @@ class KubernetesAgent(Agent, Generic[C]):
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
         self.connection_keys = self.config_reader.connection_keys
-        self.sources = Sources(tools.settings)
+        self.checkouts = CheckoutProvider(tools.settings)
         self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
 
     @abstractmethod
@@ -504,7 +504,7 @@ class KubernetesAgent(Agent, Generic[C]):
             reject_unreachable_hosts(is_local),
         ):
             with mask_errors():
-                context = await fetch_revisions(context, self.sources, self.tools)
+                context = await fetch_revisions(context, self.checkouts, self.tools)
             return await self._plan(context)
 
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:

@@ -61,7 +61,7 @@ def make_version(request: PlanRequest) -> Version:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class Checkout:
     """A repository at one commit. Relative paths of an agent's config are read there.
 
     `repository` is a path. On a server, it's "" until a worker has fetched the commit from `url`,
@@ -121,7 +121,7 @@ class Side:
     deployment: JsonObject
     environment: JsonObject
     resource: JsonObject
-    source: Source | None = None
+    checkout: Checkout | None = None
     inventory_variables: JsonObject | None = None
     request_config: JsonObject = field(default_factory=dict)
     clusters: tuple[JsonObject, ...] = ()
@@ -220,7 +220,7 @@ class DispatchContext:
     head: CommitRef | None = None
     attempt: int = 0
     compare: CompareSettings = COMPARE_ALL
-    revisions: tuple[Source, Source] | None = None
+    revisions: tuple[Checkout, Checkout] | None = None
     plans_all: bool = False
     assumption: Assumption | None = None
     amendments: tuple[Amendment, ...] = ()
@@ -251,7 +251,7 @@ class DispatchContext:
         return bool(self.assumption and self.assumption.kind is AssumptionKind.DEFAULT_VALUES)
 
     @property
-    def base(self) -> Source | None:
+    def base(self) -> Checkout | None:
         """Return the base, if the plan compares two revisions."""
         return self.revisions[0] if self.revisions else None
 
@@ -343,11 +343,11 @@ def list_argo_clusters(resources: Sequence[Resource]) -> tuple[JsonObject, ...]:
 
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
-    """Builds the `Side` objects of one deployment. `source` is the commit that defines it."""
+    """Builds the `Side` objects of one deployment. `checkout` is the commit that defines it."""
 
     deployment: Deployment
     matches: SelectorMatcher
-    source: Source | None = None
+    checkout: Checkout | None = None
     clusters: tuple[JsonObject, ...] = ()
 
     def build_side(
@@ -372,7 +372,7 @@ class SideBuilder:
             deployment=self.deployment.to_dict(),
             environment=target.environment.to_dict(),
             resource=target.resource.to_dict(),
-            source=self.source,
+            checkout=self.checkout,
             inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},
             clusters=self.clusters,

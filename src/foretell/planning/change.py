@@ -14,7 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import ChangedFile
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.model.summary import PlanReport
@@ -35,8 +35,8 @@ class PlannedChange:
     `approvers` has a pull request's approver rules from both revisions.
     """
 
-    base: Source
-    head: Source
+    base: Checkout
+    head: Checkout
     changes: Changes
     inventory_path: str
     workspace: str

@@ -27,9 +27,10 @@ from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.load import load_inventory
 from foretell.model.commit import CommitReport
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,
@@ -42,7 +43,6 @@ from foretell.system.git.changes import (
 from foretell.system.git.checkouts import RevisionNotFound
 from foretell.system.settings.agents import make_agent_settings
 from foretell.system.settings.schema import Settings
-from foretell.system.sources import Sources
 from foretell.system.tree import WORKTREE, find_work_tree
 
 
@@ -52,7 +52,7 @@ class LocalCheckout:
 
     revision: str
     folder: Path
-    source: Source
+    checkout: Checkout
 
 
 async def read_local_change(
@@ -104,16 +104,16 @@ async def read_local_change(
         tell(note)
     _review_approvers(inventories, tell)
 
-    sources = Sources(make_agent_settings(settings, trusted=True))
-    changes = await sources.compare(base.source, head.source)
+    provider = CheckoutProvider(make_agent_settings(settings, trusted=True))
+    changes = await provider.compare(base.checkout, head.checkout)
     discovery = (inventories.head if is_edited else inventories.base).discovery
     return PlannedChange(
-        base=base.source,
-        head=head.source,
+        base=base.checkout,
+        head=head.checkout,
         changes=changes,
         inventory_path=path.as_posix(),
         workspace=inventories.head.workspace,
-        all_inputs=inventories.make_plan_inputs(base.source, head.source, changes),
+        all_inputs=inventories.make_plan_inputs(base.checkout, head.checkout, changes),
         policies=inventories.merge_policies(),
         questions=inventories.questions,
         origin=origin,
@@ -207,10 +207,12 @@ async def _find_branch_point(
 async def _check_out(checkouts: Checkouts, root: Path, revision: str) -> LocalCheckout:
     if revision == WORKTREE:
         folder = await checkouts.copy_worktree(root)
-        return LocalCheckout(revision, folder, Source(str(folder), ""))
+        return LocalCheckout(revision, folder, Checkout(str(folder), ""))
     sha = await _resolve(checkouts, root, revision)
     version = revision if await _is_tag(checkouts, root, revision, sha) else sha
-    return LocalCheckout(revision, await checkouts.check_out(root, sha), Source(str(root), version))
+    return LocalCheckout(
+        revision, await checkouts.check_out(root, sha), Checkout(str(root), version)
+    )
 
 
 async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:

@@ -9,7 +9,7 @@ from typing import Self
 
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.store.rows import PlanInputs
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
 from foretell.model.result import Invocation, KindResult
@@ -72,9 +72,9 @@ class Planner:
         """Find the targets of a deployment, with the input of their agents."""
         return await self.runner.prepare(self.workspace, self.request, inputs)
 
-    async def fetch_history(self, source: Source, depth: int) -> Path:
+    async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
         """Return a repository with up to `depth` commits that end at this one."""
-        return Path(source.repository)
+        return Path(checkout.repository)
 
     def without_rules(self) -> Self:
         """Return a planner for plans that nobody sees. Their results aren't kept."""

@@ -29,7 +29,7 @@ from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings, Inventory, InventoryKind
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange
@@ -59,8 +59,8 @@ _VERBS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELE
 class PullRequestFiles:
     """The checkouts of a pull request. The inventory is the first of the paths that exists."""
 
-    base: Source
-    head: Source
+    base: Checkout
+    head: Checkout
     changes: Changes
     origin: RepositoryOrigin
     inventory_paths: Sequence[Path]

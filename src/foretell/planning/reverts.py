@@ -12,7 +12,7 @@ from pathlib import Path
 
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
 from foretell.model.plan import PlanStatus
@@ -116,9 +116,11 @@ async def _find_reverts(
 
 
 async def _plan_between(
-    planner: Planner, inputs: PlanInputs, current: Source, proposed: Source
+    planner: Planner, inputs: PlanInputs, current: Checkout, proposed: Checkout
 ) -> dict[str, TargetRollup]:
-    inputs = replace(inputs, base_source=current, source=proposed, changes=None, base_configs=())
+    inputs = replace(
+        inputs, base_checkout=current, checkout=proposed, changes=None, base_configs=()
+    )
     (report,) = await planner.plan([inputs])
     return {rollup.target.ref: rollup for rollup in report.targets}
 

@@ -11,12 +11,12 @@ from foretell.discovery.questions import Question
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
-from foretell.engine.agent.repository import fetch_source
+from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
-from foretell.model.context import Source, TargetBranch
+from foretell.model.context import Checkout, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
 from foretell.model.revision import is_commit_id, is_same_commit, require_commit
@@ -24,10 +24,10 @@ from foretell.planning.change import PlannedChange
 from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
-from foretell.system.sources import Sources
 from foretell.text.urls import Url, parse_url_or_path
 
 T = TypeVar("T")
@@ -41,7 +41,7 @@ class _LaterRounds(Planner):
 
     stored_plan: Plan
     owner: Deployment
-    sources: Sources
+    provider: CheckoutProvider
 
     async def prepare(self, inputs: PlanInputs) -> PreparedPlan:
         # All inputs come from the repository, also the assumed ones. With an owner, they get only
@@ -51,10 +51,10 @@ class _LaterRounds(Planner):
         plan = replace(self.stored_plan, id=PlanId(new_id()))
         return await self.runner.prepare_within(plan, self.workspace, restricted)
 
-    async def fetch_history(self, source: Source, depth: int) -> Path:
-        url = self.runner.secrets.resolve(source.url)
+    async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
+        url = self.runner.secrets.resolve(checkout.url)
         with mask_errors(url.secrets):
-            return await self.sources.fetch_history(url.value, source.revision, depth)
+            return await self.provider.fetch_history(url.value, checkout.revision, depth)
 
 
 class PullRequestSteps:
@@ -63,7 +63,7 @@ class PullRequestSteps:
     def __init__(self, tools: AgentTools, runner: PlanRunner) -> None:
         self._tools = tools
         self._runner = runner
-        self._sources = Sources(tools.settings)
+        self._checkouts = CheckoutProvider(tools.settings)
 
     async def read_deployments(
         self, plan: Plan, workspace: PlanInputs
@@ -95,7 +95,7 @@ class PullRequestSteps:
             policies,
             stored_plan=plan,
             owner=workspace.deployment,
-            sources=self._sources,
+            provider=self._checkouts,
         )
         with reject_expensive_input("reading the changed files"):
             report = await conclude_commit(
@@ -105,7 +105,7 @@ class PullRequestSteps:
 
     async def _find_revisions(
         self, plan: Plan, settings: RepositorySettings, branch: TargetBranch | None
-    ) -> tuple[Source, Source]:
+    ) -> tuple[Checkout, Checkout]:
         """Return the base and the head: usually the target branch, and the result of the merge."""
         webhook = plan.request.webhook
         if webhook.pull_request_key and branch is None:
@@ -118,8 +118,8 @@ class PullRequestSteps:
         base_ref = f"refs/heads/{branch.name}" if branch else "HEAD"
         url = self._tools.secrets.resolve(settings.url)
         with mask_errors(url.secrets):
-            tip = await self._sources.resolve(url.value, base_ref)
-            head = await self._sources.resolve(url.value, revision)
+            tip = await self._checkouts.resolve(url.value, base_ref)
+            head = await self._checkouts.resolve(url.value, revision)
         if is_commit_id(revision) and not is_same_commit(head, revision):
             raise InvalidRequest(
                 f"a branch or tag is named like the commit {revision}: send its full id"
@@ -132,7 +132,7 @@ class PullRequestSteps:
         else:
             with mask_errors(url.secrets):
                 base, merges_into = await self._find_base_in_history(url.value, tip, head)
-        return Source("", base, settings.url), Source("", head, settings.url, merges_into)
+        return Checkout("", base, settings.url), Checkout("", head, settings.url, merges_into)
 
     async def _find_base_in_history(
         self, url: str, tip: str, head: str
@@ -143,13 +143,13 @@ class PullRequestSteps:
         and is compared with the tip as it is. Any other commit is merged into the tip.
         """
         if head == tip:
-            parents = await read_parents(await self._sources.fetch(url, head), head)
+            parents = await read_parents(await self._checkouts.fetch(url, head), head)
             if not parents:
                 raise InvalidRequest("the repository has only one commit: plan a later one")
             return parents[0], None
 
-        await self._sources.fetch_history(url, tip, _HISTORY_DEPTH)
-        clone = await self._sources.fetch_history(url, head, _HISTORY_DEPTH)
+        await self._checkouts.fetch_history(url, tip, _HISTORY_DEPTH)
+        clone = await self._checkouts.fetch_history(url, head, _HISTORY_DEPTH)
         merge_base = await find_merge_base(clone, tip, head)
         if not merge_base:
             raise InvalidRequest(
@@ -170,16 +170,16 @@ class PullRequestSteps:
         return RepositoryOrigin(f"https://{location.host}/{path}")
 
     async def _read_change(
-        self, plan: Plan, settings: RepositorySettings, revisions: tuple[Source, Source]
+        self, plan: Plan, settings: RepositorySettings, revisions: tuple[Checkout, Checkout]
     ) -> PlannedChange:
         with mask_errors():
             fetched = [
                 await _retry_briefly(
-                    partial(fetch_source, source, self._sources, self._tools, plan.id)
+                    partial(fetch_checkout, checkout, self._checkouts, self._tools, plan.id)
                 )
-                for source in revisions
+                for checkout in revisions
             ]
-            changes = await self._sources.compare(*fetched)
+            changes = await self._checkouts.compare(*fetched)
         origin = self._find_origin(plan, settings)
         files = PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
         with reject_expensive_input("finding the deployments of the repository"):

@@ -6,10 +6,11 @@ from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.model.context import DispatchContext, Side, Source
+from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
 from foretell.model.revision import choose_revision
+from foretell.system.checkout_provider import AllowedLocations, is_planned_repository
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.versions import (
     VersionFiles,
@@ -18,7 +19,6 @@ from foretell.system.git.versions import (
     find_version_revision,
 )
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sources import AllowedLocations, is_planned_repository
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.text.nested import get_field
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
@@ -66,7 +66,7 @@ class Repositories:
         reached.
         """
         role = side is context.proposed, side.is_merge_base
-        inputs = repr((side.source, side.version, _get_url_template(side), role, context.head))
+        inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.head))
         key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
         return await self.cache.get_or_create(key, lambda: self._check_out(location, side, context))
 
@@ -75,19 +75,21 @@ class Repositories:
     ) -> VersionFiles:
         """Find the files without the cache. `?ref=` in the URL overrides any other revision."""
         url, _, revision = location.url.partition(_REF_SEPARATOR)
-        source = _get_source_if_same_repository(url, side.source)
-        if source is None and url == LOCAL_REPOSITORY:
+        checkout = _get_checkout_if_same_repository(url, side.checkout)
+        if checkout is None and url == LOCAL_REPOSITORY:
             raise AgentRejected(
                 f"repository.url {LOCAL_REPOSITORY!r} works only with `foretell plan --local`. "
                 "Set the repository's URL"
             )
-        repository = Path(source.repository) if source else parse_url_or_path(url)
+        repository = Path(checkout.repository) if checkout else parse_url_or_path(url)
         self._check_repository_allowed(repository)
-        if source and not (revision or source.revision):  # a local plan of uncommitted files
-            return VersionFiles(Path(source.repository))
+        if checkout and not (revision or checkout.revision):  # a local plan of uncommitted files
+            return VersionFiles(Path(checkout.repository))
         repository = _add_token(repository, location.token)
         if not revision:
-            revision = source.revision if source else _require_revision(repository, side, context)
+            revision = (
+                checkout.revision if checkout else _require_revision(repository, side, context)
+            )
         elif asks_for_version(_get_url_template(side), revision, side):
             revision = await find_version_revision(self.checkouts, repository, side, context)
         sha = await self.checkouts.resolve(repository, revision, context.plan_id)
@@ -124,11 +126,11 @@ def _add_token(repository: UrlOrPath, token: str) -> UrlOrPath:
     return replace(repository, user="x-access-token", password=token)
 
 
-def _get_source_if_same_repository(url: str, source: Source | None) -> Source | None:
-    """Return `source`, the repository being planned locally, if `url` refers to it."""
+def _get_checkout_if_same_repository(url: str, checkout: Checkout | None) -> Checkout | None:
+    """Return `checkout`, the repository being planned locally, if `url` refers to it."""
     return (
-        source
-        if url == LOCAL_REPOSITORY or is_planned_repository(parse_url_or_path(url), source)
+        checkout
+        if url == LOCAL_REPOSITORY or is_planned_repository(parse_url_or_path(url), checkout)
         else None
     )
 

@@ -25,7 +25,7 @@ from foretell.errors import AgentError, AgentRejected
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.inventory.template_child import render
-from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
+from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
 from foretell.model.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
 from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS
@@ -101,7 +101,7 @@ def make_side(
     tag: str = "v1",
     variables: JsonObject | None = None,
     resource: JsonObject | None = None,
-    source: Source | None = None,
+    checkout: Checkout | None = None,
     version_config: JsonObject | None = None,
 ) -> Side:
     """Return a current or proposed side for deployment `web` on the target production/eu-1."""
@@ -113,7 +113,7 @@ def make_side(
         deployment={"id": "d-1", "slug": "web", "name": "Web", "metadata": {}},
         environment={"id": "e-1", "name": "production", "metadata": {}},
         resource={**defaults, "config": {}, "metadata": {}, **(resource or {})},
-        source=source,
+        checkout=checkout,
     )
 
 

@@ -14,7 +14,7 @@ from foretell.discovery.revisions import (
 from foretell.errors import AgentRejected
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.check import find_targets
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from tests.support.discovery import Discover
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, OVERLAY, URL, manifest
@@ -390,7 +390,7 @@ discovery:
   overrides: {w*: {jobAgentConfig: {namespace: shop}}}
 """
     found = discover({**CHART, **OVERLAY, "inventory.yaml": inventory})
-    (inputs,) = found.make_plan_inputs(Source("a", ""), Source("b", ""))
+    (inputs,) = found.make_plan_inputs(Checkout("a", ""), Checkout("b", ""))
     assert inputs.deployment.job_agent_config == {"namespace": "shop"}
     assert inputs.deployment.plan.compare.mask_names == ("pin",)
     assert [policy.name for policy in found.merge_policies()] == ["guard"]

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.engine.store.rows import PlanInputs, Step
 from foretell.errors import ForetellError
-from foretell.model.context import Deployed, DispatchContext, Source, Version
+from foretell.model.context import Checkout, Deployed, DispatchContext, Version
 from foretell.model.inventory import (
     AgentSpec,
     CompareSettings,
@@ -239,9 +239,9 @@ async def plan_against_base(
         PlanInputs(
             deployment=harness.deployment,
             inventory=make_inventory(harness, *head),
-            source=Source("repo", "head"),
+            checkout=Checkout("repo", "head"),
             base=before,
-            base_source=Source("repo", "base"),
+            base_checkout=Checkout("repo", "base"),
         )
     )
     return report, {str(context.side.resource["identifier"]): context for context in agent.contexts}
@@ -263,9 +263,9 @@ async def test_targets_of_two_inventories_are_new_removed_or_compared(
     assert both.current is not None
     assert both.proposed is not None
     assert both.current.resource["metadata"] == {"was": True}
-    assert (both.current.source, both.proposed.source) == (
-        Source("repo", "base"),
-        Source("repo", "head"),
+    assert (both.current.checkout, both.proposed.checkout) == (
+        Checkout("repo", "base"),
+        Checkout("repo", "head"),
     )
     assert (only_head.current, only_base.proposed) == (None, None)
 

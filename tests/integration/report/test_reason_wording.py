@@ -62,7 +62,7 @@ def make_commit_context(
     planner: Planner, files: Files, edits: Files, **config: Any
 ) -> DispatchContext:
     context = planner.make_context(files, edits, **config)
-    base, head = (side and side.source for side in (context.current, context.proposed))
+    base, head = (side and side.checkout for side in (context.current, context.proposed))
     assert base
     assert head
     return replace(context, revisions=(base, head))

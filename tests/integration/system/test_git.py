@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git import checkouts as checkouts_module
 from foretell.system.git.command import list_candidate_refs, parse_refs
 from foretell.system.settings.agents import make_agent_settings, make_settings
-from foretell.system.sources import Sources
 from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 from tests.support.git import GitRepository, run_git, write_files
@@ -471,11 +471,13 @@ async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
 ) -> None:
     cache = tmp_path / "cache"
     settings = make_settings(cache_dir=cache, chart_roots=[tmp_path], max_cache_size="350kB")
-    sources = Sources(make_agent_settings(settings, trusted=False))
+    checkouts = CheckoutProvider(make_agent_settings(settings, trusted=False))
 
     async def check_out(letter: str) -> Path:
         sha = repository.commit({"file": letter * 100_000})
-        tree = await sources.find(".", repo_url=str(repository.folder), revision=sha, source=None)
+        tree = await checkouts.find(
+            ".", repo_url=str(repository.folder), revision=sha, checkout=None
+        )
         return tree.root
 
     chart, mirror = cache / "charts" / "web.tgz", cache / "checkouts" / "mirrors" / "shop.git"

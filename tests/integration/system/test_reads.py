@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from foretell.model.context import Source
+from foretell.model.context import Checkout
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.reads import Reads
 from foretell.system.settings import make_agent_settings, make_settings
-from foretell.system.sources import Sources
 from tests.support.git import Files, commit_files, run_git, write_files
 
 
@@ -39,12 +39,14 @@ def test_possible_inputs_are_the_files_below_and_those_they_name(
 
 
 @pytest.fixture
-def sources(tmp_path: Path) -> Sources:
-    return Sources(make_agent_settings(make_settings(cache_dir=tmp_path / "cache"), trusted=True))
+def checkouts(tmp_path: Path) -> CheckoutProvider:
+    return CheckoutProvider(
+        make_agent_settings(make_settings(cache_dir=tmp_path / "cache"), trusted=True)
+    )
 
 
 async def test_commits_differ_in_files_folders_and_submodules(
-    tmp_path: Path, sources: Sources
+    tmp_path: Path, checkouts: CheckoutProvider
 ) -> None:
     run_git(tmp_path, "init", "--quiet", "-b", "main")
     commit_files(tmp_path, {"same": "1", "apps/old/a": "1", "apps/b": "1"})
@@ -52,21 +54,21 @@ async def test_commits_differ_in_files_folders_and_submodules(
     commit_files(tmp_path, {"apps/old/a": None, "apps/b": "2", "new/a": "1"})
     run_git(tmp_path, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},module")
     run_git(tmp_path, "commit", "-m", "module")
-    revisions = Source(str(tmp_path), "v1"), Source(str(tmp_path), "main")
-    changes = await sources.compare(*revisions)
+    revisions = Checkout(str(tmp_path), "v1"), Checkout(str(tmp_path), "main")
+    changes = await checkouts.compare(*revisions)
     assert changes.files == {"apps/old/a", "apps/b", "new/a", "module"}
     assert changes.paths - changes.files == {"apps/old", "new"}
     assert changes.folders == {"", "apps", "apps/old", "new"}
-    assert await sources.compare(*revisions) is changes
+    assert await checkouts.compare(*revisions) is changes
 
 
 async def test_a_copy_of_the_work_tree_is_compared_by_content(
-    tmp_path: Path, sources: Sources
+    tmp_path: Path, checkouts: CheckoutProvider
 ) -> None:
     files: Files = {"same": "1", "text": "1", "link": Path("same"), "kind": "same"}
     write_files(tmp_path / "a", files)
     write_files(
         tmp_path / "b", {**files, "text": "2", "link": Path("x"), "kind": Path("same"), "c/d": ""}
     )
-    changes = await sources.compare(*(Source(str(tmp_path / name), "") for name in "ab"))
+    changes = await checkouts.compare(*(Checkout(str(tmp_path / name), "") for name in "ab"))
     assert changes.files == {"text", "link", "kind", "c/d"}

@@ -10,7 +10,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.load import load_inventory
 from foretell.inventory.selectors import make_matcher
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Side, SideBuilder, Source, Version
+from foretell.model.context import Checkout, Side, SideBuilder, Version
 from foretell.model.inventory import Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done
@@ -36,7 +36,7 @@ async def build_sides(repository: DemoRepository, revision: str, cache: Path) ->
     folder = await checkouts.check_out(repository.path, sha)
     inventory: Inventory = load_inventory([folder / "inventory.yaml"]).inventory
     (deployment,) = inventory.deployments
-    builder = SideBuilder(deployment, MATCHER, Source(str(repository.path), revision))
+    builder = SideBuilder(deployment, MATCHER, Checkout(str(repository.path), revision))
     targets = select_targets(
         deployment, inventory.environments, inventory.resources, PlanRequest(""), MATCHER
     )

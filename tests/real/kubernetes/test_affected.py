@@ -126,7 +126,7 @@ async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:
 
 async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -> None:
     context = planner.make_context(OVERLAY, {}, path="overlays/production")
-    source = context.side.source
+    source = context.side.checkout
     assert source is not None
     context = replace(context, current=None, revisions=(source, source))
     done, *_ = await plan_until_done(KustomizeAgent(planner.tools), context)

@@ -16,7 +16,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.kubernetes.agent import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
 from foretell.model.result import Action, Done, KindResult
@@ -75,8 +75,8 @@ class Charts:
     def write(self, name: str, content: str) -> None:
         write_files(self.folder, {name: content})
 
-    def commit(self) -> Source:
-        return Source(str(self.folder), commit_files(self.folder))
+    def commit(self) -> Checkout:
+        return Checkout(str(self.folder), commit_files(self.folder))
 
 
 @pytest.fixture
@@ -117,15 +117,15 @@ CONFIG: JsonObject = {"chart": "charts/web", "values": {"tag": "{{ release.versi
 async def run_plan(
     tools: AgentTools,
     *,
-    source: Source | None,
+    checkout: Checkout | None,
     config: JsonObject = CONFIG,
-    current: Source | None = None,
+    current: Checkout | None = None,
     **overrides: Any,
 ) -> Done:
     context = make_context(
         "helm",
-        current=make_side(config, tag="v1", source=current, **overrides) if current else None,
-        proposed=make_side(config, tag="v2", source=source, **overrides),
+        current=make_side(config, tag="v1", checkout=current, **overrides) if current else None,
+        proposed=make_side(config, tag="v2", checkout=checkout, **overrides),
     )
     outcome = await HelmAgent(tools).plan(context, None)
     assert isinstance(outcome, Done)
@@ -133,10 +133,10 @@ async def run_plan(
 
 
 async def get_plan_error(
-    tools: AgentTools, source: Source | None, config: JsonObject, **overrides: Any
+    tools: AgentTools, checkout: Checkout | None, config: JsonObject, **overrides: Any
 ) -> AgentError:
     with pytest.raises(AgentError) as caught:
-        await run_plan(tools, source=source, config=config, **overrides)
+        await run_plan(tools, checkout=checkout, config=config, **overrides)
     return caught.value
 
 
@@ -148,14 +148,14 @@ def index_by_kind(outcome: Done) -> dict[str, KindResult]:
 class TestContract(AgentContract):
     @pytest.fixture
     def case(self, tools: AgentTools, charts: Charts) -> AgentCase:
-        source = charts.commit()
+        checkout = charts.commit()
         config = {**CONFIG, "values": {"password": {"env": "TOKEN"}, "greeting": {"env": "TOKEN"}}}
         charts.write("charts/web/templates/fail.yaml", "{{ fail .Values.password }}")
         broken = charts.commit()
         return AgentCase(
             HelmAgent(tools),
-            make_context("helm", current=None, proposed=make_side(config, source=source)),
-            make_context("helm", current=None, proposed=make_side(config, source=broken)),
+            make_context("helm", current=None, proposed=make_side(config, checkout=checkout)),
+            make_context("helm", current=None, proposed=make_side(config, checkout=broken)),
             (CANARY,),
         )
 
@@ -163,8 +163,8 @@ class TestContract(AgentContract):
 async def test_a_new_tag_changes_one_object_and_one_value(
     tools: AgentTools, charts: Charts
 ) -> None:
-    source = charts.commit()
-    results = index_by_kind(await run_plan(tools, source=source, current=source))
+    checkout = charts.commit()
+    results = index_by_kind(await run_plan(tools, checkout=checkout, current=checkout))
     (change,) = results["manifest"].resources
     assert (change.kind, change.name, change.action) == ("Deployment", "web", Action.MODIFY)
     assert "image: web:v1" in change.diff
@@ -177,12 +177,12 @@ async def test_a_new_tag_changes_one_object_and_one_value(
 async def test_ignored_differences_are_no_change_and_masked_values_are_in_no_result(
     tools: AgentTools, charts: Charts
 ) -> None:
-    source = charts.commit()
+    checkout = charts.commit()
     values: JsonObject = {"chart": "charts/web", "values": {"greeting": "{{ variables.said }}"}}
     context = make_context(
         "helm",
-        current=make_side(values, source=source, variables={"said": "quietly-before"}),
-        proposed=make_side(values, source=source, variables={"said": "quietly-after"}),
+        current=make_side(values, checkout=checkout, variables={"said": "quietly-before"}),
+        proposed=make_side(values, checkout=checkout, variables={"said": "quietly-after"}),
     )
     greeting = '.spec.template.spec.containers[].env[] | select(.name == "GREETING")'
     settings = (
@@ -209,7 +209,7 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
     )
     (charts.folder / "charts/web/templates/secret.yaml").unlink()
     head = charts.commit()
-    outcome = await run_plan(tools, source=head, current=base)
+    outcome = await run_plan(tools, checkout=head, current=base)
     actions = {
         change.kind: change.action for change in index_by_kind(outcome)["manifest"].resources
     }
@@ -222,7 +222,7 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
 
 @HELM_4_ONLY
 async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts: Charts) -> None:
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     changes = index_by_kind(outcome)["manifest"].resources
     assert {change.action for change in changes} == {Action.ADD}
     assert all("new target" in change.tags for change in changes)
@@ -231,7 +231,7 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
 
 @HELM_4_ONLY
 async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Charts) -> None:
-    side = make_side(CONFIG, source=charts.commit())
+    side = make_side(CONFIG, checkout=charts.commit())
     outcome = await HelmAgent(tools).plan(make_context("helm", current=side, proposed=None), None)
     assert isinstance(outcome, Done)
     assert {change.action for change in index_by_kind(outcome)["manifest"].resources} == {
@@ -240,10 +240,10 @@ async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Ch
 
 
 async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, charts: Charts) -> None:
-    source = charts.commit()
+    checkout = charts.commit()
     config = {**CONFIG, "values": {"password": "{{ variables.password }}", "tag": "same"}}
     sides = [
-        make_side(config, source=source, variables={"password": password})
+        make_side(config, checkout=checkout, variables={"password": password})
         for password in ("old-hunter2", {"env": "TOKEN"})
     ]
     outcome = await HelmAgent(tools).plan(
@@ -261,7 +261,7 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
 async def test_a_secret_of_the_chart_is_masked_in_the_values(
     tools: AgentTools, charts: Charts
 ) -> None:
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     assert_absent("from-the-chart", repr(outcome))
 
 
@@ -270,7 +270,7 @@ async def test_a_referenced_secret_is_masked_outside_of_secrets(
 ) -> None:
     config = {**CONFIG, "values": {"greeting": "hello {{ variables.name }}"}}
     outcome = await run_plan(
-        tools, source=charts.commit(), config=config, variables={"name": {"env": "TOKEN"}}
+        tools, checkout=charts.commit(), config=config, variables={"name": {"env": "TOKEN"}}
     )
     assert CANARY not in repr(outcome)
     assert "hello ***" in index_by_kind(outcome)["manifest"].proposed
@@ -286,9 +286,12 @@ async def test_a_chart_gets_placeholders_and_no_secret(tools: AgentTools, charts
         "  decoded: {{ .Values.password | b64dec | quote }}\n"
         "  guess: is it canary-8d1f-secret?\n",
     )
-    source, config = charts.commit(), {**CONFIG, "values": {"password": "{{ variables.password }}"}}
+    checkout, config = (
+        charts.commit(),
+        {**CONFIG, "values": {"password": "{{ variables.password }}"}},
+    )
     overrides = {"config": config, "variables": {"password": {"env": "TOKEN"}}}
-    outcome = await run_plan(tools, source=source, current=source, **overrides)
+    outcome = await run_plan(tools, checkout=checkout, current=checkout, **overrides)
     assert not any(result.has_changes for result in outcome.results)
     text = index_by_kind(outcome)["manifest"].proposed
     assert "-".join(CANARY) not in text
@@ -308,7 +311,7 @@ async def test_a_schema_cannot_read_files(
     (tmp_path / "secret.json").write_text(json.dumps({"const": CANARY}))
     schema = f'{{"properties": {{"tag": {{"{keyword}": "file://{tmp_path}/secret.json"}}}}}}'
     charts.write("charts/web/values.schema.json", schema)
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     assert CANARY not in repr(outcome)
     assert (Reason.NOT_CHECKED, "") in list_reasons(outcome)
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
@@ -325,10 +328,10 @@ async def test_a_server_and_a_command_line_give_the_same_result(
         "values": {"password": "{{ variables.password }}"},
     }
     charts.write("charts/web/templates/hash.yaml", HASH)
-    source, variables = charts.commit(), {"password": {"env": "TOKEN"}}
+    checkout, variables = charts.commit(), {"password": {"env": "TOKEN"}}
     local = replace(tools, settings=replace(tools.settings, trusted=True), cache=MemoryCache())
     results = [
-        (await run_plan(agent_tools, source=source, config=config, variables=variables)).results
+        (await run_plan(agent_tools, checkout=checkout, config=config, variables=variables)).results
         for agent_tools in (tools, local)
     ]
     assert results[0] == results[1]
@@ -343,7 +346,9 @@ async def test_the_config_of_a_version_cannot_reference_a_secret(
 ) -> None:
     config = {**CONFIG, "values": {"extra": "{{ release.version.config.extra }}"}}
     reference = {"extra": {"env": "TOKEN"}}
-    outcome = await run_plan(tools, source=charts.commit(), config=config, version_config=reference)
+    outcome = await run_plan(
+        tools, checkout=charts.commit(), config=config, version_config=reference
+    )
     assert "TOKEN" in index_by_kind(outcome)["values"].proposed
     assert CANARY not in repr(outcome)
 
@@ -356,7 +361,7 @@ async def test_values_override_values_files(tools: AgentTools, charts: Charts) -
         "valuesFiles": ["env/a.yaml", "env/b.yaml"],
         "values": {"tag": "x"},
     }
-    outcome = await run_plan(tools, source=charts.commit(), config=config)
+    outcome = await run_plan(tools, checkout=charts.commit(), config=config)
     text = index_by_kind(outcome)["manifest"].proposed
     assert "replicas: 5" in text
     assert "later file" in text
@@ -380,7 +385,7 @@ async def test_the_chart_sees_release_namespace_version_and_apis(
         "kubeVersion": "1.31.2",
         "apiVersions": ["example.test/v1/Thing"],
     }
-    outcome = await run_plan(tools, source=charts.commit(), config=config)
+    outcome = await run_plan(tools, checkout=charts.commit(), config=config)
     text = index_by_kind(outcome)["manifest"].proposed
     assert "shop/prod/v1.31.2/true" in text
 
@@ -391,14 +396,14 @@ async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> N
         '{{ if .Capabilities.APIVersions.Has "acme.test/v1" }}{{ fail "is known" }}{{ end }}\n'
         '{{ $old := lookup "v1" "Secret" .Release.Namespace "web" }}\n',
     )
-    source = charts.commit()
-    outcome = await run_plan(tools, source=source, current=source)
+    checkout = charts.commit()
+    outcome = await run_plan(tools, checkout=checkout, current=checkout)
     details = join_details(outcome, Reason.ASKS_CLUSTER, preexisting=True)
     assert "`apiVersions`" in details
     assert "`lookup`" in details
 
     config = {**CONFIG, "apiVersions": ["example.test/v1"]}
-    outcome = await run_plan(tools, source=source, current=source, config=config)
+    outcome = await run_plan(tools, checkout=checkout, current=checkout, config=config)
     details = join_details(outcome, Reason.ASKS_CLUSTER, preexisting=True)
     assert "`apiVersions`" not in details
     assert "`lookup`" in details
@@ -411,10 +416,10 @@ async def test_a_packed_chart_renders_the_same_as_its_folder(
     subprocess.run(
         ["tar", "czf", str(packed), "-C", "charts", "web"], cwd=charts.folder, check=True
     )
-    source = charts.commit()
-    folder = index_by_kind(await run_plan(tools, source=source))["manifest"].proposed
+    checkout = charts.commit()
+    folder = index_by_kind(await run_plan(tools, checkout=checkout))["manifest"].proposed
     config = {**CONFIG, "chart": "web-1.0.0.tgz"}
-    outcome = await run_plan(tools, source=source, config=config)
+    outcome = await run_plan(tools, checkout=checkout, config=config)
     assert index_by_kind(outcome)["manifest"].proposed == folder
 
 
@@ -428,7 +433,7 @@ async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts:
         "apiVersion: v2\nname: web\nversion: 1.0.0\n"
         "dependencies: [{name: lib, version: 0.1.0, repository: 'file://../lib'}]\n",
     )
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     assert "Service" in {change.kind for change in index_by_kind(outcome)["manifest"].resources}
 
 
@@ -451,7 +456,7 @@ def write_dependencies(charts: Charts, *dependencies: str) -> None:
 
 async def list_config_maps(tools: AgentTools, charts: Charts) -> set[str]:
     """Return the names of the ConfigMaps: each queue renders one."""
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     return {c.name for c in index_by_kind(outcome)["manifest"].resources if c.kind == "ConfigMap"}
 
 
@@ -502,8 +507,8 @@ async def test_a_timestamp_is_non_deterministic(tools: AgentTools, charts: Chart
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: t}\n"
         "data: {t: '{{ now | unixEpoch }}'}\n",
     )
-    source = charts.commit()
-    outcome = await run_plan(tools, source=source, current=source)
+    checkout = charts.commit()
+    outcome = await run_plan(tools, checkout=checkout, current=checkout)
     (change,) = (change for change in outcome.results[0].resources if change.name == "t")
     assert change.tags == ("non-deterministic: data.t",)
 
@@ -513,9 +518,9 @@ async def test_random_values_are_no_change(tools: AgentTools, charts: Charts) ->
         "charts/web/templates/random.yaml",
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: r}\ndata: {id: {{ randAlphaNum 12 }}}\n",
     )
-    source = charts.commit()
+    checkout = charts.commit()
     config = {"chart": "charts/web"}
-    outcome = await run_plan(tools, source=source, current=source, config=config)
+    outcome = await run_plan(tools, checkout=checkout, current=checkout, config=config)
     assert index_by_kind(outcome)["manifest"].has_changes is False
 
 
@@ -523,14 +528,14 @@ async def test_random_values_are_no_change(tools: AgentTools, charts: Charts) ->
 async def test_the_same_inputs_are_rendered_once_for_all_targets(
     tools: AgentTools, charts: Charts
 ) -> None:
-    source = charts.commit()
+    checkout = charts.commit()
     agent = HelmAgent(tools)
     contexts = [
         replace(
             make_context(
                 "helm",
-                current=make_side(CONFIG, tag="v1", source=source),
-                proposed=make_side(CONFIG, tag=f"v{2 + number % 2}", source=source),
+                current=make_side(CONFIG, tag="v1", checkout=checkout),
+                proposed=make_side(CONFIG, tag=f"v{2 + number % 2}", checkout=checkout),
             ),
             invocation_id=InvocationId(f"i-{number}"),
         )
@@ -571,7 +576,7 @@ async def test_the_error_for_an_invalid_config_names_the_key(
 @HELM_4_ONLY
 async def test_a_missing_revision_is_named(tools: AgentTools, charts: Charts) -> None:
     charts.commit()
-    error = await get_plan_error(tools, Source(str(charts.folder), "no-such-branch"), CONFIG)
+    error = await get_plan_error(tools, Checkout(str(charts.folder), "no-such-branch"), CONFIG)
     assert "no-such-branch not found" in error.message
 
 
@@ -655,7 +660,7 @@ async def test_a_server_reads_only_the_chart_roots(
         {"chart": "repository/charts/web"},
         {"chart": "charts/web", "repoURL": str(roots / "repository"), "revision": "main"},
     ):
-        assert (await run_plan(tools, source=None, config=config)).results
+        assert (await run_plan(tools, checkout=None, config=config)).results
 
 
 async def test_only_the_command_line_reads_paths_without_a_setting(
@@ -665,14 +670,14 @@ async def test_only_the_command_line_reads_paths_without_a_setting(
     server = replace(tools, settings=replace(tools.settings, chart_roots=()))
     assert "FORETELL_CHART_ROOTS" in (await get_plan_error(server, None, config)).message
     local = replace(server, settings=replace(server.settings, trusted=True))
-    assert (await run_plan(local, source=None, config=config)).results
+    assert (await run_plan(local, checkout=None, config=config)).results
 
 
 async def test_a_chart_does_not_see_the_servers_environment(
     tools: AgentTools, charts: Charts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HELM_DRIVER", CANARY)  # helm fails if it sees an unknown driver
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     assert CANARY not in repr(outcome)
 
 
@@ -687,15 +692,15 @@ async def test_a_missing_helm_is_a_one_line_error(charts: Charts, tmp_path: Path
 async def test_a_change_names_its_template_in_the_pull_requests_repository(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
-    source = charts.commit()
+    checkout = charts.commit()
     served = tmp_path / "served" / "acme"
     served.mkdir(parents=True)
     charts.folder.rename(served / "shop")
     with serve_git(served.parent) as address:
         chart: JsonObject = {**CONFIG, "repoURL": f"{address}/acme/shop"}
         for repo, file in (("Shop", "charts/web/templates/deployment.yaml"), ("other", "")):
-            side = make_side({**chart, "revision": source.revision}, tag="v2")
-            head = CommitRef("acme", repo, source.revision, 7)
+            side = make_side({**chart, "revision": checkout.revision}, tag="v2")
+            head = CommitRef("acme", repo, checkout.revision, 7)
             context = replace(make_context("helm", current=None, proposed=side), head=head)
             outcome = await HelmAgent(tools).plan(context, None)
             assert isinstance(outcome, Done)
@@ -734,9 +739,9 @@ async def test_a_fixed_value_that_becomes_random_is_a_change(
     fixed = charts.commit()
     charts.write("charts/web/templates/secret.yaml", SECRET.replace(".Values.password", "uuidv4"))
     random = charts.commit()
-    for current, source in ((fixed, random), (random, fixed)):
+    for current, checkout in ((fixed, random), (random, fixed)):
         outcome = await run_plan(
-            tools, source=source, current=current, config={"chart": "charts/web"}
+            tools, checkout=checkout, current=current, config={"chart": "charts/web"}
         )
         assert index_by_kind(outcome)["manifest"].has_changes is True
 
@@ -758,7 +763,7 @@ async def test_a_password_in_the_defaults_of_a_dependency_is_masked(
     write_dependencies(charts, "version: 1.2.0, repository: 'file://../queue'")
     charts.write("charts/queue/values.yaml", f"password: {CANARY}\n")
     charts.write("charts/queue/templates/y.yaml", HASH.replace("sha256sum", "quote"))
-    assert_absent(CANARY, repr(await run_plan(tools, source=charts.commit())))
+    assert_absent(CANARY, repr(await run_plan(tools, checkout=charts.commit())))
 
 
 @pytest.mark.parametrize("folder", ["charts/queue", "charts/queue/charts/queue"])
@@ -773,7 +778,7 @@ async def test_a_password_in_the_defaults_of_a_packed_dependency_is_masked(
         archive = shutil.make_archive(str(chart), "gztar", chart.parent, chart.name)
         Path(archive).rename(chart.with_suffix(".tgz"))
         shutil.rmtree(chart)
-    outcome = await run_plan(tools, source=charts.commit())
+    outcome = await run_plan(tools, checkout=charts.commit())
     assert "hash: (sensitive value)" in index_by_kind(outcome)["manifest"].proposed
     assert_absent(CANARY, repr(outcome))
 
@@ -787,7 +792,9 @@ async def test_a_password_that_a_template_renders_without_quotes_is_masked(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  a: {{ .Values.password }}",
     )
     config = {"chart": "charts/web", "values": {"password": password}}
-    assert_absent("Winter2024", repr(await run_plan(tools, source=charts.commit(), config=config)))
+    assert_absent(
+        "Winter2024", repr(await run_plan(tools, checkout=charts.commit(), config=config))
+    )
 
 
 @HELM_4_ONLY
@@ -801,11 +808,11 @@ async def test_values_from_a_servers_inventory_are_masked_inside_a_secret(
     secret = SECRET.replace("password: {{ .Values.password | quote }}", entries)
     charts.write("charts/web/templates/secret.yaml", secret)
     charts.write("charts/web/values.yaml", "replicas: 1\nconfig: {receiver: team-billing}\n")
-    source = charts.commit()
+    checkout = charts.commit()
     values = {"extra": "canary-2024-plum", "config": {"sender": "canary-plain"}}
 
     done = await run_plan(
-        tools, source=source, current=source, config={"chart": "charts/web", "values": values}
+        tools, checkout=checkout, current=checkout, config={"chart": "charts/web", "values": values}
     )
 
     assert "team-billing" in done.results[-1].proposed

@@ -13,7 +13,7 @@ from foretell.kubernetes.helm.chart import open_chart
 from foretell.kubernetes.helm.helmignore import list_chart_files
 from foretell.model.finding import Check
 from foretell.reasons import Reason
-from foretell.system.sources import SourceTree
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.git import Files, write_files
@@ -76,7 +76,7 @@ def test_a_helmignore_applies_to_the_files_of_its_own_chart(
     helm: Path, tmp_path: Path, chart: str, patterns: str
 ) -> None:
     write_files(tmp_path, {**CHARTS, f"{chart}/.helmignore": patterns})
-    copy = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).path
+    copy = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).path
     build_dependencies(helm, tmp_path)
     assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
 
@@ -85,7 +85,7 @@ def test_a_helmignore_applies_to_the_files_of_its_own_chart(
 def test_an_invalid_helmignore_is_named(tmp_path: Path, pattern: str) -> None:
     write_files(tmp_path, {**CHARTS, "queue/.helmignore": f"a.txt\n{pattern}"})
     with pytest.raises(AgentRejected, match=r"line 2 of \.helmignore in chart queue is invalid"):
-        open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+        open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {})
 
 
 def test_a_helmignore_with_many_wildcards_does_not_hang(tmp_path: Path) -> None:
@@ -98,12 +98,12 @@ def test_a_helmignore_with_many_wildcards_does_not_hang(tmp_path: Path) -> None:
 def test_a_broken_link_is_named(tmp_path: Path, chart: str) -> None:
     write_files(tmp_path, {**CHARTS, f"{chart}/docs/link": Path("missing")})
     with pytest.raises(AgentRejected, match=f"docs/link in chart {chart} is a broken symbolic"):
-        open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+        open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {})
 
 
 def test_a_broken_link_in_an_ignored_folder_is_skipped(helm: Path, tmp_path: Path) -> None:
     write_files(tmp_path, {**CHARTS, "web/.helmignore": "docs", "web/docs/link": Path("missing")})
-    copy = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).path
+    copy = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).path
     build_dependencies(helm, tmp_path)
     assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
 
@@ -135,7 +135,7 @@ def test_an_outdated_copy_in_charts_is_used_with_a_warning(
     build_dependencies(helm, tmp_path)
     before = run_helm(helm, "template", tmp_path / "web")
     write_files(tmp_path, edits)
-    chart = open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {})
+    chart = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {})
     assert run_helm(helm, "template", chart.path) == before
     assert [reason in warning for warning in chart.warnings] == ([True] if reason else [])
 
@@ -207,7 +207,7 @@ def test_a_copy_that_helm_just_packed_gets_no_warning(
 ) -> None:
     write_files(tmp_path, {**CHARTS, **files})
     build_dependencies(helm, tmp_path)
-    assert open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
+    assert open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
 
 
 def test_a_source_is_compared_once_for_all_aliases(
@@ -220,7 +220,7 @@ def test_a_source_is_compared_once_for_all_aliases(
     write_files(tmp_path, {"web/Chart.yaml": f"name: web\ndependencies:\n{entries}"})
     list_files = Mock(wraps=list_chart_files)
     monkeypatch.setattr("foretell.kubernetes.helm.chart.list_chart_files", list_files)
-    assert open_chart(SourceTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
+    assert open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
     assert list_files.call_count == 1
 
 

@@ -17,7 +17,7 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
@@ -353,7 +353,7 @@ async def test_a_version_range_is_resolved_once_for_both_sides(
     for folder in (tmp_path / "base", tmp_path / "head"):
         folder.mkdir()
         (folder / "Chart.yaml").write_text(json.dumps(chart))
-        sides.append(make_side(config, source=Source(str(folder), "")))
+        sides.append(make_side(config, checkout=Checkout(str(folder), "")))
     agent = HelmAgent(replace(tools, settings=replace(tools.settings, unlisted_sources=True)))
     for plan_count, plan in enumerate(("p-1", "p-2"), start=1):
         await agent.plan(make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None)

@@ -14,7 +14,7 @@ from uuid import uuid4
 import pytest
 
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.result import Action, Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
@@ -91,7 +91,7 @@ class Release:
 
     async def plan(self) -> Done:
         current, proposed = (
-            make_side({"chart": "web"}, source=Source(str(self.folder / side), ""))
+            make_side({"chart": "web"}, checkout=Checkout(str(self.folder / side), ""))
             for side in ("before", "after")
         )
         settings = make_settings(helm=self.helm, cache_dir=self.folder / "cache")

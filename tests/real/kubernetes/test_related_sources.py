@@ -82,7 +82,7 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
 ) -> None:
     config = {"path": "cluster", "repoAliases": [URL], "allowedSources": [remote.url]}
     context = planner.make_context(make_shop(planner, remote, 11), make_api("flag"), **config)  # type: ignore[arg-type]
-    base, head = (side.source for side in (context.current, context.proposed) if side)
+    base, head = (side.checkout for side in (context.current, context.proposed) if side)
     assert base
     assert head
     context = replace(context, revisions=(base, head), has_mandatory_rules=True)

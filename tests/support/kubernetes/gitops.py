@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.model.context import ApplicationResource, DispatchContext, Source
+from foretell.model.context import ApplicationResource, Checkout, DispatchContext
 from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
@@ -123,7 +123,7 @@ class Planner:
         for content in (files, {**files, **edits}):
             root = mkdtemp(dir=self.folder)
             write_files(Path(root), content)
-            sides.append(make_side(config, source=Source(root, "")))
+            sides.append(make_side(config, checkout=Checkout(root, "")))
         context = make_context("manifests", current=sides[0], proposed=sides[1])
         refs = tuple(ApplicationResource(ResourceId(name), name, name) for name in applications)
         return replace(context, application=application, applications=refs)
@@ -156,7 +156,7 @@ class Planner:
         """Plan the two versions as revisions of one repository."""
         defaults = {"path": "cluster", "repoAliases": [URL]} if agent is ManifestsAgent else {}
         context = self.make_context(files, edits, **defaults | config)
-        base, head = (side and side.source for side in (context.current, context.proposed))
+        base, head = (side and side.checkout for side in (context.current, context.proposed))
         assert base
         assert head
         context = replace(context, revisions=(base, head), plans_all=plans_all)

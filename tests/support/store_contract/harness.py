@@ -8,7 +8,7 @@ import pytest
 
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
-from foretell.model.context import AgentRef, DispatchContext, SideBuilder, Source, Version
+from foretell.model.context import AgentRef, Checkout, DispatchContext, SideBuilder, Version
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import (
     AgentSpec,
@@ -136,7 +136,7 @@ class StoreHarness:
         self, plan: Plan, target: Target, *, type: str = "argo-cd"
     ) -> PlannedInvocation:
         id = InvocationId(new_id())
-        builder = SideBuilder(self.deployment, lambda *_: True, Source("repo", "sha"))
+        builder = SideBuilder(self.deployment, lambda *_: True, Checkout("repo", "sha"))
         side = builder.build_side(target, self.agent, Version("v2", config={"image": UNUSUAL_TEXT}))
         agent = AgentRef(self.agent.id, type, type)
         context = DispatchContext(id, plan.id, plan.workspace_id, agent, side, None)

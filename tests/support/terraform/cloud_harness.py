@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done, Outcome, Pending
 from foretell.system.settings import make_settings
@@ -119,7 +119,7 @@ class TerraformCloudHarness:
             set_values,
             tag="v2",
             variables={"replicas": 3},
-            source=Source(str(self.repository), self.sha),
+            checkout=Checkout(str(self.repository), self.sha),
         )
         context = make_context("terraform-cloud", current=None, proposed=side)
         return replace(context, invocation_id=InvocationId(id))

@@ -7,7 +7,7 @@ from typing import Any
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.terraform.local.agent import TerraformAgent
@@ -78,7 +78,7 @@ class TerraformHarness:
         return await self.plan_commit(self.commit(), {**self.config, **config})
 
     async def plan_commit(self, commit: str, config: JsonObject, **options: Any) -> Done:
-        side = make_side(config, source=Source(str(self.repository), commit), **options)
+        side = make_side(config, checkout=Checkout(str(self.repository), commit), **options)
         context = make_context("terraform", current=None, proposed=side)
         outcome = await TerraformAgent(self.tools).plan(context, None)
         assert isinstance(outcome, Done)

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.model.context import Side, Source
+from foretell.model.context import Checkout, Side
 from foretell.model.plan import CommitRef, PlanId
+from foretell.system.checkout_provider import AllowedLocations
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import VersionFiles
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sources import AllowedLocations
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_context, make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path
@@ -95,7 +95,7 @@ async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
 
 async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
     repositories = make_repositories(tmp_path / "cache")
-    side = make_side({}, source=Source(str(tmp_path), ""))
+    side = make_side({}, checkout=Checkout(str(tmp_path), ""))
     files = await check_out(repositories, RepositoryLocation("."), PLAN, side, None)
     assert files == VersionFiles(tmp_path)
 
@@ -140,7 +140,7 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
 
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
     older, newer = commit_files(repository), commit_files(repository)
-    side = make_side({}, source=Source(str(repository), older))
+    side = make_side({}, checkout=Checkout(str(repository), older))
     repositories = make_repositories(tmp_path)
     for url, sha in ((".", older), (".?ref=main", newer), (str(repository), older)):
         assert (

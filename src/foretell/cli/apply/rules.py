@@ -20,7 +20,7 @@ from foretell.engine.submit import Submission, make_plan
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError
 from foretell.inventory.identity import make_workspace_id
-from foretell.model.context import AgentRef, DispatchContext, Side, Source, Version
+from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
 from foretell.model.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
 from foretell.model.result import Done, KindResult
@@ -126,10 +126,10 @@ async def open_stack_rules(
 async def _list_terraform_targets(
     runner: PlanRunner, inventories: RevisionInventories, tree: Path
 ) -> AsyncIterator[StackTarget]:
-    agent, source = runner.agents.find(TerraformAgent.type), Source(str(tree), "")
+    agent, checkout = runner.agents.find(TerraformAgent.type), Checkout(str(tree), "")
     assert isinstance(agent, TerraformAgent), "it's a built-in agent"
     workspace_id = make_workspace_id(inventories.head.workspace)
-    for inputs in inventories.make_plan_inputs(source, source):
+    for inputs in inventories.make_plan_inputs(checkout, checkout):
         submission = Submission(workspace_id, inputs.deployment.id, PlanRequest(WORKTREE))
         plan = make_plan(submission, PlanId(new_id()), runner.clock.now(), runner.limits)
         for target in await build_targets(plan, inputs, runner.agents, runner.selectors):

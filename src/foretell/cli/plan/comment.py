@@ -18,13 +18,14 @@ from foretell.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport, Risk
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.local import locate_inventory, make_missing_inventory_error, read_origin
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
@@ -32,7 +33,6 @@ from foretell.system.ids import new_id
 from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
-from foretell.system.sources import Sources
 from foretell.system.tree import WORKTREE
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.text.wording import pluralize
@@ -120,9 +120,9 @@ async def plan_job(
     """Compare the tip of the target branch with the result of the merge, as a server does."""
     root, paths = locate_inventory(options.inventory)
     base, head = await _find_revisions(job, options, root, settings)
-    sources = Sources(make_agent_settings(settings, trusted=False, in_pipeline=True))
-    merged = await sources.merge(head)
-    changes = await sources.compare(base, merged)
+    checkouts = CheckoutProvider(make_agent_settings(settings, trusted=False, in_pipeline=True))
+    merged = await checkouts.merge(head)
+    changes = await checkouts.compare(base, merged)
     files = PullRequestFiles(base, merged, changes, await read_origin(root), paths)
     with reject_expensive_input("finding the deployments of the repository"):
         change = await sandbox.run(read_pull_request, files)
@@ -166,7 +166,7 @@ async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> str
 
 async def _find_revisions(
     job: CiJob, options: LocalPlanOptions, root: Path, settings: Settings
-) -> tuple[Source, Source]:
+) -> tuple[Checkout, Checkout]:
     """Return the tip of the target branch, and the head.
 
     Raises InvalidRequest if the clone lacks the target branch. Also raises it if the head is
@@ -200,13 +200,13 @@ async def _find_revisions(
         )
     merges_into = None if merge_base == tip else (merge_base, tip)
     if options.head != WORKTREE:
-        return Source(str(root), tip), Source(str(root), sha, merges_into=merges_into)
+        return Checkout(str(root), tip), Checkout(str(root), sha, merges_into=merges_into)
     if merges_into:
         raise InvalidRequest(
             f"cannot plan {WORKTREE}, because it lacks commits of the target branch: merge that "
             "branch in an earlier step"
         )
-    return Source(str(root), tip), Source(str(await checkouts.copy_worktree(root)), "")
+    return Checkout(str(root), tip), Checkout(str(await checkouts.copy_worktree(root)), "")
 
 
 async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:

@@ -9,43 +9,46 @@ from dataclasses import asdict, replace
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
-from foretell.model.context import DispatchContext, Side, Source
+from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.secret_reference import reject_secret_references
-from foretell.system.sources import Sources
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.text.wording import join_names
 
 _HINT = "To plan it on this server, add the deployment to the workspace's inventory"
 
 
-async def fetch_source(source: Source, sources: Sources, tools: AgentTools, plan_id: str) -> Source:
+async def fetch_checkout(
+    checkout: Checkout, provider: CheckoutProvider, tools: AgentTools, plan_id: str
+) -> Checkout:
     """Return the source with a `repository` on this machine. Raises AgentError."""
-    if source.url is None:
-        return source
+    if checkout.url is None:
+        return checkout
 
-    async def fetch() -> Source:
-        url = tools.secrets.resolve(source.url)
+    async def fetch() -> Checkout:
+        url = tools.secrets.resolve(checkout.url)
         with mask_errors(url.secrets):
-            for sha in (*(source.merges_into or ()), source.revision):
-                folder = await sources.fetch(url.value, sha)
-            return await sources.merge(replace(source, repository=str(folder)))
+            for sha in (*(checkout.merges_into or ()), checkout.revision):
+                folder = await provider.fetch(url.value, sha)
+            return await provider.merge(replace(checkout, repository=str(folder)))
 
-    return await tools.cache.get_or_create(repr(("fetch", plan_id, source)), fetch)
+    return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
 
 
 async def fetch_revisions(
-    context: DispatchContext, sources: Sources, tools: AgentTools
+    context: DispatchContext, provider: CheckoutProvider, tools: AgentTools
 ) -> DispatchContext:
     """Return the context with both revisions on this machine. Raises AgentError."""
     if context.revisions is None:
         return context
     base, head = [
-        await fetch_source(source, sources, tools, context.plan_id) for source in context.revisions
+        await fetch_checkout(checkout, provider, tools, context.plan_id)
+        for checkout in context.revisions
     ]
     return replace(
         context,
-        current=context.current and replace(context.current, source=base),
-        proposed=context.proposed and replace(context.proposed, source=head),
+        current=context.current and replace(context.current, checkout=base),
+        proposed=context.proposed and replace(context.proposed, checkout=head),
         revisions=(base, head),
     )
 
@@ -78,7 +81,7 @@ def _restrict_side(side: Side, keys: Collection[str], settings: RepositorySettin
     if names := join_names(sorted(side.agent_config.keys() - keys)):
         raise InvalidRequest(f"a repository's own inventory can't set {names}. {_HINT}")
     try:
-        reject_secret_references(asdict(replace(side, source=None)))
+        reject_secret_references(asdict(replace(side, checkout=None)))
     except InvalidRequest:
         raise InvalidRequest(f"a repository's own inventory can't use secrets. {_HINT}") from None
     aliases = side.agent_config.get("repoAliases")

@@ -10,9 +10,9 @@ from foretell.model.commit import ChangedFile, InventorySuggestions
 from foretell.model.context import (
     AgentRef,
     ApplicationResource,
+    Checkout,
     Deployed,
     DispatchContext,
-    Source,
     TargetBranch,
     TargetIdentity,
 )
@@ -164,9 +164,9 @@ class PlanInputs:
 
     deployment: Deployment
     inventory: Inventory
-    source: Source | None = None
+    checkout: Checkout | None = None
     base: Inventory | None = None
-    base_source: Source | None = None
+    base_checkout: Checkout | None = None
     deployed: Mapping[tuple[EnvironmentId, ResourceId], Deployed] = field(default_factory=dict)
     owner: Deployment | None = None
     changes: Changes | None = None
@@ -221,7 +221,7 @@ class RepositoryRecord:
     """
 
     settings: RepositorySettings
-    revisions: tuple[Source, Source]
+    revisions: tuple[Checkout, Checkout]
     deployments: Mapping[str, str]
     questions: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()

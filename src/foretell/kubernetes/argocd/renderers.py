@@ -188,7 +188,7 @@ class _Steps:
         with suppress(NotRenderable):  # fetching reports it
             if isinstance(remote, GitPath) and self._context.is_in_planned_revision(remote):
                 return None
-        return await self._context.fetch_source(remote) if self._fetches else RenderProblem("")
+        return await self._context.fetch_checkout(remote) if self._fetches else RenderProblem("")
 
     async def _render_templates(self, jobs: Sequence[GoTemplateJob]) -> Sequence[Sequence[str]]:
         context, run_isolated = self._context, self._context.tools.isolation.run

@@ -35,16 +35,16 @@ from foretell.kubernetes.renderers import RENDERERS
 from foretell.kubernetes.sources.config import FolderConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions, is_same_commit
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.program_log import explain_programs
-from foretell.system.sources import SourceTree
 from foretell.system.tree import is_empty_folder
 from foretell.text.urls import Url, parse_url_or_path
 
@@ -57,7 +57,7 @@ _MAX_FINDERS = 4
 class OpenSide:
     """One side with its files. `checkout` has the path that the config names."""
 
-    checkout: SourceTree
+    checkout: CheckoutTree
     context: RenderContext
     notes: tuple[Diagnostic, ...] = ()
     links_files: bool = False
@@ -173,7 +173,7 @@ class SourceAgent(KubernetesAgent[C]):
 
         base, head = [side.checkout for side in await self._open_sides(sides)]
         if base.commit and head.commit:
-            revisions = Source(str(base.root), ""), Source(str(head.root), "")
+            revisions = Checkout(str(base.root), ""), Checkout(str(head.root), "")
             context = replace(context, revisions=revisions)
         compared = await self._plan(context)
 
@@ -197,7 +197,7 @@ class SourceAgent(KubernetesAgent[C]):
         """Return the finder if the sides are the two revisions of a plan, and otherwise None."""
         if context.revisions is None:
             return None
-        changes = await self.sources.compare(*context.revisions)
+        changes = await self.checkouts.compare(*context.revisions)
         if any(side.context.root not in (changes.base, changes.head) for side in opened):
             return None
 
@@ -232,7 +232,7 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def check_out(self, side: ConfiguredSide[C], config: FolderConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
-        source, context = side.raw.source, side.context
+        source, context = side.raw.checkout, side.context
         checkout = await self._find_files(side, config)
         notes = []
         if config.revision is None and source is None and _changes_version(context):
@@ -254,34 +254,34 @@ class SourceAgent(KubernetesAgent[C]):
         render_context.tracks_origins = links_files or bool(context.revisions)
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
-    async def _find_files(self, side: ConfiguredSide[C], config: FolderConfig) -> SourceTree:
+    async def _find_files(self, side: ConfiguredSide[C], config: FolderConfig) -> CheckoutTree:
         """Return the checkout with the config's path. The targets of a plan share checkouts."""
         raw, context, url, revision = side.raw, side.context, config.repo_url, config.revision
         if url and revision:
-            find = partial(self.sources.find_version, config.path, url, revision, raw, context)
+            find = partial(self.checkouts.find_version, config.path, url, revision, raw, context)
             role = raw is context.proposed, raw.is_merge_base
             origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
         else:
             find = partial(
-                self.sources.find,
+                self.checkouts.find,
                 config.path,
                 repo_url=url,
                 revision=revision,
-                source=raw.source,
+                checkout=raw.checkout,
                 plan_id=context.plan_id,
             )
-            origin = url or repr((config.path, raw.source))
+            origin = url or repr((config.path, raw.checkout))
         key = digest("checkout", context.plan_id, origin, revision)
         checkout = await self.shared.fetches.get_or_create(key, find)
         return replace(checkout, path=config.path) if url else checkout
 
     def make_context(
-        self, checkout: SourceTree, config: FolderConfig, context: DispatchContext
+        self, checkout: CheckoutTree, config: FolderConfig, context: DispatchContext
     ) -> RenderContext:
         """Return the context in which one side's sources are rendered."""
         return RenderContext(
             self.tools,
-            self.sources,
+            self.checkouts,
             self.shared,
             config,
             checkout.root,
@@ -293,7 +293,7 @@ class SourceAgent(KubernetesAgent[C]):
 
 
 def _ignores_pull_request(
-    config: FolderConfig, checkout: SourceTree, context: DispatchContext
+    config: FolderConfig, checkout: CheckoutTree, context: DispatchContext
 ) -> bool:
     """Return whether the webhook's plan renders the target branch as it is before the merge."""
     branch = context.target_branch

@@ -45,9 +45,9 @@ from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.masking import MASK
 from foretell.secrets.names import get_name_patterns
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.network import Network
 from foretell.system.scratch import get_scratch_folder
-from foretell.system.sources import SourceTree
 from foretell.system.tree import list_submodules, safe_join
 
 _PLACEHOLDER_HINT = (
@@ -101,7 +101,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
 
     async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide:
         """Check out the chart, or for a chart that is pulled, the files with its values."""
-        config, source = side.config, side.raw.source
+        config, source = side.config, side.raw.checkout
         # The chart's own config has validated these values.
         settings = FolderConfig.model_construct(
             path=config.chart,
@@ -124,8 +124,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
                 f"cannot read values file {config.values_files[0]}: {reference.name} does not come "
                 "from a repository"
             )
-        root = await self.sources.check_out_source(source) if source else get_scratch_folder()
-        checkout = SourceTree(root, reference.name)
+        root = await self.checkouts.check_out(source) if source else get_scratch_folder()
+        checkout = CheckoutTree(root, reference.name)
         context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
         if not side.context.revisions:
             await context.pull_or_fail(reference)  # nothing else could be shown
@@ -261,7 +261,7 @@ async def _read_text(context: RenderContext, source: ObjectSource, text: str) ->
     return await add_output(context, Render(source), source.spec, output)
 
 
-def _diagnose_submodules(chart: SourceTree) -> Iterator[Diagnostic]:
+def _diagnose_submodules(chart: CheckoutTree) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each submodule with subcharts or templates, which helm would skip."""
     if not chart.commit:  # without `repoURL`, an empty directory needn't be a submodule
         return

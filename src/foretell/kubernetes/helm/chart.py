@@ -33,9 +33,9 @@ from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
 from foretell.kubernetes.helm.value_reads import ReadsCollector, ValueReads
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, is_in_range
+from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.sandbox import Isolation
 from foretell.system.scratch import make_staging_dir
-from foretell.system.sources import Sources, SourceTree
 from foretell.system.tree import remove_read_only, safe_join, safe_join_tree
 from foretell.text.nested import get_maps
 from foretell.text.urls import HTTP_SCHEMES, UrlOrPath, parse_url_or_path
@@ -213,13 +213,13 @@ class ChartLoader:
     could make the server connect to any host by adding a dependency to Chart.yaml.
     """
 
-    sources: Sources
+    checkouts: CheckoutProvider
     cache: Path
     pull: Callable[[ChartReference], Awaitable[Path]]
     isolation: Isolation
     pulls_dependencies: bool = False
 
-    async def open(self, tree: SourceTree) -> Chart:
+    async def open(self, tree: CheckoutTree) -> Chart:
         """Return the chart of a source tree, with its dependencies."""
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
@@ -228,11 +228,11 @@ class ChartLoader:
                 dependency: await self.pull(reference)
                 for dependency, reference in references.items()
             }
-        await self.sources.cache_limit.evict_if_full()
+        await self.checkouts.cache_limit.evict_if_full()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 
 
-def open_chart(tree: SourceTree, cache: Path, pulled: PulledCharts) -> Chart:
+def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
     """Return the chart of a source tree with its missing dependencies added."""
     path = tree.resolve()
     if path.is_file():
@@ -666,7 +666,7 @@ def _extract_content(files: Mapping[str, bytes]) -> _ChartContent:
     )
 
 
-def _find_dependencies_to_pull(tree: SourceTree) -> dict[Dependency, ChartReference]:
+def _find_dependencies_to_pull(tree: CheckoutTree) -> dict[Dependency, ChartReference]:
     """Return the missing remote dependencies of the chart and of its local dependencies."""
     path = tree.resolve()
     return dict(_list_remote_dependencies(path, tree.root.resolve(), ())) if path.is_dir() else {}

@@ -66,7 +66,7 @@ class FolderRenderer(Renderer[Folder]):
                 case KustomizeBuild() as build:
                     return await run_build(context, build)
                 case remote:  # a base or file that must be fetched first
-                    fetched[remote] = await context.fetch_source(remote)
+                    fetched[remote] = await context.fetch_checkout(remote)
         raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files", Reason.LIMIT)
 
 

@@ -41,7 +41,7 @@ from foretell.kubernetes.sources.specs import (
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.reasons import Reason
-from foretell.system.sources import SourceTree
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field
 
@@ -234,7 +234,7 @@ async def _find_chart(context: RenderContext, release: Release) -> Chart:
             context.tools.isolation,
             release.pulls_dependencies,
         )
-        chart = await charts.open(SourceTree(await context.check_out(origin), origin.path))
+        chart = await charts.open(CheckoutTree(await context.check_out(origin), origin.path))
     if release.default_values or (isinstance(origin, GitPath) and origin.artifact):
         return await context.tools.isolation.run(build_chart, chart, release, cache)
     return chart

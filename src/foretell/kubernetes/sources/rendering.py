@@ -48,16 +48,16 @@ from foretell.kubernetes.sources.specs import (
     find_includes,
 )
 from foretell.kubernetes.unrendered import describe_fetch_error
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import RemoteVersion
 from foretell.reasons import Reason
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Reads
 from foretell.system.scratch import get_scratch_folder
-from foretell.system.sources import Sources
 from foretell.system.tree import list_entries
 from foretell.text.urls import parse_url_or_path
 
@@ -157,7 +157,7 @@ class RenderContext:
     """
 
     tools: AgentTools
-    checkouts: Sources
+    checkouts: CheckoutProvider
     shared_state: SharedRenderState
     config: FolderConfig
     root: Path
@@ -173,7 +173,7 @@ class RenderContext:
     """Whether a chart that may be random is rendered again. Only a diff or a rule needs that."""
     tracks_origins: bool = False
     """Whether kustomize tells the file of each object. Only a change in a report needs that."""
-    base: Source | None = None
+    base: Checkout | None = None
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_apis: tuple[str, ...] | None = ()
     own_chart: ChartReference | None = field(default=None, repr=False)
@@ -222,7 +222,7 @@ class RenderContext:
     async def _render(self, source: SourceSpec) -> RenderResult:
         if isinstance(source, Folder | Release) and (location := find_includes(source)):
             return await self._render_with_includes(source, location)
-        if isinstance(problem := await self.fetch_source(source.location), RenderProblem):
+        if isinstance(problem := await self.fetch_checkout(source.location), RenderProblem):
             return RenderResult(problems=(problem,))
         output = await self.shared_state.find_renderer(source).render(self, source)
         is_planned = self.is_in_planned_revision(source.location)
@@ -268,7 +268,7 @@ class RenderContext:
         unlisted = self.tools.settings.allows_unlisted_sources
         return choose_repository(location, self.config, unlisted=unlisted, root=self.root)
 
-    async def fetch_source(self, source: Remote | RemoteChart) -> Path | bytes | RenderProblem:
+    async def fetch_checkout(self, source: Remote | RemoteChart) -> Path | bytes | RenderProblem:
         """Return a checkout, a packed chart or a file's content, or a failed fetch's problem."""
         try:
             match source:
@@ -304,7 +304,7 @@ class RenderContext:
 
         async def fetch() -> Path:
             tree = await self.checkouts.find(
-                ".", repo_url=url, revision=revision, source=None, plan_id=self.plan_id
+                ".", repo_url=url, revision=revision, checkout=None, plan_id=self.plan_id
             )
             return tree.root
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from msgspec import inspect
 
 from foretell.engine.store.rows import RepositoryRecord
-from foretell.model.context import DispatchContext
+from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Assumption, Diagnostic
 from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
@@ -32,6 +32,7 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     RepositoryRecord: {"suggestions": "answers"},
     Finding: {"validator": "judge"},
     DispatchContext: {"application": "part", "applications": "parts"},
+    Side: {"checkout": "source"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 

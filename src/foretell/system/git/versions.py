@@ -30,7 +30,7 @@ def asks_for_version(template: object, revision: str | None, side: Side) -> bool
     be able to choose another commit. A local plan has no request, so its tag is taken as it is.
     """
     is_from_version = "version.tag" in str(template) or "version[" in str(template)
-    return is_from_version and revision == side.version.tag and side.source is None
+    return is_from_version and revision == side.version.tag and side.checkout is None
 
 
 async def find_version_revision(

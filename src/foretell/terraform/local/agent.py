@@ -28,9 +28,9 @@ from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.quiet import get_log
-from foretell.system.sources import Sources
 from foretell.terraform.diagnostics import format_warnings
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.graph.outputs import UpstreamEffect
@@ -207,7 +207,7 @@ class TerraformAgent(Agent):
         base, head = context.revisions
         if head.revision:
             return head.revision == base.revision
-        return not (await Sources(self._tools.settings).compare(base, head)).files
+        return not (await CheckoutProvider(self._tools.settings).compare(base, head)).files
 
     async def _start_run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
         return await self._plans.run(context.invocation_id, self._run(context, effect))

@@ -240,7 +240,7 @@ class StackRunner:
             # A writable home folder has files that this user's other programs run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
-            source = context.side.source
+            source = context.side.checkout
             private += list_git_folders(Path.cwd(), *([Path(source.repository)] if source else ()))
             needed = (
                 cli.path,

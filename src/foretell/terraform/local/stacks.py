@@ -17,7 +17,7 @@ from foretell.engine.authority import digest_config
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext, Side
 from foretell.model.plan import InvocationId
-from foretell.system.sources import Sources
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
@@ -146,7 +146,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         return target
     target = replace(target, problems=await run_preflight_checks(context, config, stack, tools))
     if not (context.current and context.proposed):
-        changes = await Sources(tools.settings).compare(*context.revisions)
+        changes = await CheckoutProvider(tools.settings).compare(*context.revisions)
         is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
         files = await tools.isolation.run(_digest_inputs, stack, interface.address)
         changed = tuple(sorted(changes.files & set(files))) if is_own else None
@@ -244,8 +244,8 @@ async def _read_other_stacks(
     context = targets[0].context
     if context.revisions is None:
         return []
-    sources, run = Sources(tools.settings), tools.isolation.run
-    trees = [await sources.check_out_source(source) for source in context.revisions]
+    checkouts, run = CheckoutProvider(tools.settings), tools.isolation.run
+    trees = [await checkouts.check_out(checkout) for checkout in context.revisions]
     folders = await run(_find_root_modules, trees) - {stack.folder for stack in targets}
     addresses = {read.address for stack in targets for read in stack.interface.reads}
     read = partial(run, _read_other_stack, context, trees, addresses)

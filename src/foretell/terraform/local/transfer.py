@@ -79,7 +79,7 @@ class PlanTransfer:
     def _get_path(self, context: DispatchContext) -> Path:
         """Name the file after the target's configs, which are the same in both jobs."""
         sides = [
-            side and asdict(replace(side, version=Version(""), source=None))
+            side and asdict(replace(side, version=Version(""), checkout=None))
             for side in (context.current, context.proposed)
         ]
         return self.folder / digest("plan", context.agent.name, sides).replace(":", "-")

@@ -24,9 +24,9 @@ from foretell.kubernetes.helm.render import (
 )
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
-from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.helm.chart_server import Server
 
@@ -142,9 +142,9 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
 
 
 async def test_a_relative_repository_is_refused_with_a_hint(tmp_path: Path) -> None:
-    sources = Sources(AgentSettings(trusted=True, cache_dir=tmp_path))
+    checkouts = CheckoutProvider(AgentSettings(trusted=True, cache_dir=tmp_path))
     with pytest.raises(AgentRejected, match="write a URL or an absolute path"):
-        await sources.find("charts/web", repo_url="../shop", revision=None, source=None)
+        await checkouts.find("charts/web", repo_url="../shop", revision=None, checkout=None)
 
 
 def pack(files: dict[str, bytes], *, before: bytes = b"") -> bytes:

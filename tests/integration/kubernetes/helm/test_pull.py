@@ -18,12 +18,12 @@ from foretell.kubernetes.helm.pull.credentials import list_named_sources
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
 from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.plan import WorkspaceId
 from foretell.system import download
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
-from foretell.system.sources import Sources
 from foretell.testing.agents import agent_tools, make_side
 from tests.support.git import write_files
 from tests.support.helm.chart_server import BASIC, CANARY, Server, serve
@@ -50,8 +50,10 @@ def start_run(tools: AgentTools, **settings: Any) -> AgentTools:
 
 
 async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = None) -> PulledChart:
-    source = Source(str(base), "") if base else None
-    return await pull_chart(tools, Sources(tools.settings), chart, "plan", source, is_listed=False)
+    checkout = Checkout(str(base), "") if base else None
+    return await pull_chart(
+        tools, CheckoutProvider(tools.settings), chart, "plan", checkout, is_listed=False
+    )
 
 
 def log_in(folder: Path, server: Server) -> None:
@@ -204,9 +206,9 @@ async def test_a_pipeline_uses_a_proxy_only_by_a_setting(tools, server: Server, 
 async def test_git_uses_the_proxy_and_follows_no_redirect(tools, server: Server, monkeypatch):
     monkeypatch.setenv("http_proxy", server.url)
     server.pages["http://a.test/web/info/refs"] = 302, {"Location": "http://10.0.0.1/"}, b""
-    sources = Sources(start_run(tools, trusted=False, use_proxy=True).settings)
+    checkouts = CheckoutProvider(start_run(tools, trusted=False, use_proxy=True).settings)
     with pytest.raises(AgentRejected, match="302"):
-        await sources.resolve("http://a.test/web", "main")
+        await checkouts.resolve("http://a.test/web", "main")
     assert len(server.requests) == 1
 
 

@@ -207,7 +207,7 @@ async def test_the_commit_of_the_pull_request_is_planned(harness: TerraformCloud
     context = harness.make_context(repository={"url": str(harness.repository)})
     side = context.proposed
     assert side is not None
-    context = replace(context, head=head, proposed=replace(side, source=None))
+    context = replace(context, head=head, proposed=replace(side, checkout=None))
     assert harness.sha[:12] in (await plan_until_done(harness, context)).message
 
 
@@ -218,7 +218,7 @@ def make_context_without_source(
     side = context.proposed
     assert side is not None
     new = replace(side.version, **version)
-    return replace(context, proposed=replace(side, source=None, version=new))
+    return replace(context, proposed=replace(side, checkout=None, version=new))
 
 
 async def test_a_missing_commit_is_an_error(harness: TerraformCloudHarness) -> None:

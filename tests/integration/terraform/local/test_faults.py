@@ -17,7 +17,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, MachineFailure
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId
 from foretell.model.result import Done
@@ -64,13 +64,13 @@ class TerraformHarness:
     agent: TerraformAgent
     program_dir: Path
     cache: Path
-    source: Source
+    checkout: Checkout
 
     def set_fault(self, fault: str) -> None:
         (self.program_dir / "fault").write_text(fault)
 
     async def plan(self, **config: Any) -> Done:
-        side = make_side({"repository": {"url": "."}, **config}, source=self.source)
+        side = make_side({"repository": {"url": "."}, **config}, checkout=self.checkout)
         outcome = await self.agent.plan(
             make_context("terraform", current=None, proposed=side), None
         )
@@ -118,9 +118,9 @@ async def harness(tmp_path: Path) -> AsyncIterator[TerraformHarness]:
     settings = make_settings(terraform=program, cache_dir=tmp_path / "cache")
     environ = {"VALUE": SECRET, "KEY": KEY}
     async with agent_tools(settings, trusted=True, environ=environ) as tools:
-        source = Source(str(tree), "")
+        checkout = Checkout(str(tree), "")
         yield TerraformHarness(
-            tools, TerraformAgent(tools), program.parent, tmp_path / "cache", source
+            tools, TerraformAgent(tools), program.parent, tmp_path / "cache", checkout
         )
 
 
@@ -128,8 +128,8 @@ class TestContract(AgentContract):
     @pytest.fixture
     def case(self, harness: TerraformHarness) -> AgentCase:
         config = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"}}
-        valid = make_side(config, source=harness.source)
-        invalid = make_side({**config, "varFiles": ["gone.tfvars"]}, source=harness.source)
+        valid = make_side(config, checkout=harness.checkout)
+        invalid = make_side({**config, "varFiles": ["gone.tfvars"]}, checkout=harness.checkout)
         return AgentCase(
             harness.agent,
             make_context("terraform", current=None, proposed=valid),
@@ -223,7 +223,9 @@ async def test_each_fault_has_its_error_and_leaves_no_files(
 async def test_the_command_line_waits_less_for_a_locked_state(
     harness: TerraformHarness, trusted: bool, error_type: type[AgentError]
 ) -> None:
-    repositories = TerraformRepositorySettings(terraform_repositories=(harness.source.repository,))
+    repositories = TerraformRepositorySettings(
+        terraform_repositories=(harness.checkout.repository,)
+    )
     declared: dict[Any, Any] = {
         **harness.tools.settings.declared,
         TerraformRepositorySettings: repositories,
@@ -231,7 +233,7 @@ async def test_the_command_line_waits_less_for_a_locked_state(
     settings = replace(harness.tools.settings, trusted=trusted, declared=declared)
     agent = TerraformAgent(replace(harness.tools, settings=settings))
     harness.set_fault("locked")
-    side = make_side({"repository": {"url": "."}}, source=harness.source)
+    side = make_side({"repository": {"url": "."}}, checkout=harness.checkout)
     context = make_context("terraform", current=None, proposed=side)
     with pytest.raises(AgentUnavailable):
         await agent.plan(replace(context, attempt=2), None)
@@ -398,7 +400,7 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
             with pytest.raises(AgentRejected, match=message):
                 await agent.plan(context, None)
         config = {"repository": {"url": "."}, "bin": "/bin/sh"}
-        side = make_side(config, source=Source(str(tmp_path / "ours"), ""))
+        side = make_side(config, checkout=Checkout(str(tmp_path / "ours"), ""))
         with pytest.raises(AgentRejected, match="bin: /bin/sh is not allowed"):
             await agent.plan(make_context("terraform", current=None, proposed=side), None)
     assert not (program.parent / "calls").exists()
@@ -429,7 +431,7 @@ async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
 
 
 async def test_mask_names_of_the_inventory_apply(harness: TerraformHarness) -> None:
-    side = make_side({"repository": {"url": "."}}, source=harness.source)
+    side = make_side({"repository": {"url": "."}}, checkout=harness.checkout)
     context = make_context("terraform", current=None, proposed=side)
     context = replace(context, compare=CompareSettings(mask_names=("v",)))
     assert "v = (sensitive value)" in repr(await harness.agent.plan(context, None))
@@ -449,7 +451,7 @@ async def test_opentofu_is_downloaded_only_if_the_config_asks_for_it(
     monkeypatch.setenv("PATH", str(tmp_path))
     (tmp_path / "tree").mkdir()
     config = {"repository": {"url": "."}, "bin": binary}
-    side = make_side(config, source=Source(str(tmp_path / "tree"), ""))
+    side = make_side(config, checkout=Checkout(str(tmp_path / "tree"), ""))
     settings = make_settings(cache_dir=tmp_path, download_programs=False)
     async with agent_tools(settings, trusted=True) as tools:
         with pytest.raises((AgentRejected, MachineFailure), match=message):

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done, Outcome
 from foretell.reasons import Reason
@@ -35,7 +35,7 @@ class Jobs:
         settings = make_settings(cache_dir=self.folder / "cache", **values)
         async with agent_tools(settings, trusted=True, environ=environ) as tools:
             tools = replace(tools, settings=replace(tools.settings, in_pipeline=True))
-            side = make_side(config, source=Source(str(self.folder / "tree"), ""))
+            side = make_side(config, checkout=Checkout(str(self.folder / "tree"), ""))
             context = make_context("terraform", current=None, proposed=side)
             return await TerraformAgent(tools).plan(context, None)
 
@@ -98,7 +98,7 @@ async def test_the_second_job_reads_only_the_plan_of_its_own_files(jobs: Jobs) -
 
 
 async def test_the_second_job_checks_that_a_skipped_stack_is_unchanged(jobs: Jobs) -> None:
-    side = make_side(CONFIG, source=Source(str(jobs.folder / "tree"), ""))
+    side = make_side(CONFIG, checkout=Checkout(str(jobs.folder / "tree"), ""))
     context = make_context("terraform", current=None, proposed=side)
     transfer = PlanTransfer(jobs.folder / "plans", b"t" * 32)
     stack = read_stack(jobs.folder / "tree", ".")

@@ -12,7 +12,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
-from foretell.model.context import DispatchContext, Source
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
 from foretell.terraform.graph.outputs import UpstreamEffect
@@ -61,12 +61,12 @@ class Change:
 
     def _make_context(self, stack: str) -> DispatchContext:
         config = {"repository": {"url": ".", "path": f"live/dev/{stack}"}}
-        sources = Source(str(self.base.folder), ""), Source(str(self.head.folder), "")
+        checkouts = Checkout(str(self.base.folder), ""), Checkout(str(self.head.folder), "")
         config |= self.configs.get(stack, {})
-        base, head = (make_side(config, source=source) for source in sources)
+        base, head = (make_side(config, checkout=checkout) for checkout in checkouts)
         exists = (self.head.folder / "live/dev" / stack).exists()
         context = make_context("terraform", current=base, proposed=head if exists else None)
-        return replace(context, invocation_id=InvocationId(stack), revisions=sources)
+        return replace(context, invocation_id=InvocationId(stack), revisions=checkouts)
 
     async def _run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
         stack = context.invocation_id

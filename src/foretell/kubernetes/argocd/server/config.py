@@ -238,7 +238,7 @@ async def _resolve_version(
     tag, sources = side.version.tag, application.spec.sources
     # Only Argo CD can read the repository, so the tag's form has to tell whether it's in git.
     revision = choose_revision(side.version, head, is_deployed=False, is_tag_in_git=is_pinned(tag))
-    if side.source or revision in ("", tag) or all(source.revision != tag for source in sources):
+    if side.checkout or revision in ("", tag) or all(source.revision != tag for source in sources):
         return application
     # The inventory may pin a revision that only happens to equal the tag. That one must stay, so
     # find the sources that follow if the tag is another one.

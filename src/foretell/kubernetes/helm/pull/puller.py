@@ -39,13 +39,13 @@ from foretell.kubernetes.helm.pull.oci import (
     verify_digest,
 )
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest, is_range
-from foretell.model.context import Source
+from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.system.cache import CacheLimit
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.download import Downloader
 from foretell.system.network import Network
 from foretell.system.scratch import make_staging_dir
-from foretell.system.sources import Sources
 from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 
@@ -59,10 +59,10 @@ class _Found(NamedTuple):
 
 async def pull_chart(
     tools: AgentTools,
-    sources: Sources,
+    checkouts: CheckoutProvider,
     reference: ChartReference,
     plan_id: str,
-    base: Source | None,
+    base: Checkout | None,
     *,
     is_listed: bool,
 ) -> PulledChart:
@@ -76,7 +76,7 @@ async def pull_chart(
     """
     uses_credentials = tools.settings.trusted or is_listed
     if base and not uses_credentials:
-        root = await sources.check_out_source(base)
+        root = await checkouts.check_out(base)
         named = await tools.downloads.get_or_create(
             f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
         )

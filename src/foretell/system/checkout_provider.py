@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Self
 
 from foretell.errors import AgentRejected
-from foretell.model.context import DispatchContext, Side, Source
+from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
@@ -30,7 +30,7 @@ from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
 
 @dataclass(frozen=True, slots=True)
-class SourceTree:
+class CheckoutTree:
     """A folder whose files never change, and the `path` in it that an agent's config refers to.
 
     `root` is the top of the repository, or one of the folders that a server may read. `commit`
@@ -84,14 +84,14 @@ class AllowedLocations:
         )
 
 
-def is_planned_repository(location: UrlOrPath, source: Source | None) -> bool:
+def is_planned_repository(location: UrlOrPath, checkout: Checkout | None) -> bool:
     """Return whether `location` is the repository being planned locally."""
-    if source is None or not isinstance(location, Path):
+    if checkout is None or not isinstance(location, Path):
         return False
-    return location.resolve() == Path(source.repository).resolve()
+    return location.resolve() == Path(checkout.repository).resolve()
 
 
-class Sources:
+class CheckoutProvider:
     """Checks out repositories, and reads folders of this machine where the settings allow it.
 
     A server reads paths only in the folders of `FORETELL_CHART_ROOTS`. The repository being planned
@@ -105,7 +105,7 @@ class Sources:
         self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
         self._checkouts = self._allow_list.make_checkouts(settings)
         self._unrestricted_checkouts = AllowedLocations(None).make_checkouts(settings)
-        # A `Source` never changes, so git runs once for all targets.
+        # A `Checkout` never changes, so git runs once for all targets.
         self._git_results = MemoryCache()
 
     async def find(
@@ -114,25 +114,25 @@ class Sources:
         *,
         repo_url: str | None,
         revision: str | None,
-        source: Source | None,
+        checkout: Checkout | None,
         plan_id: str = "",
-    ) -> SourceTree:
+    ) -> CheckoutTree:
         """Return the checkout or local folder that contains `path`.
 
         With `repo_url`, checks out that repository at `revision` (HEAD by default). Otherwise uses
-        `source`, the repository being planned. Without either, looks for `path` on this machine.
+        `checkout`, the repository being planned. Without either, looks for `path` on this machine.
         Calls with the same `plan_id` get the same commit for a remote branch, even if it moves.
 
         Raises AgentRejected if access isn't allowed, AgentUnavailable if the remote is down.
         """
         if repo_url is not None:
             revision = revision or "HEAD"
-            checkouts, repository = self._open_repository(repo_url, source)
+            checkouts, repository = self._open_repository(repo_url, checkout)
             sha = await checkouts.resolve(repository, revision, plan_id)
-            return SourceTree(await checkouts.check_out(repository, sha), path, revision, sha)
-        if source is not None:
-            root = await self.check_out_source(source)
-            return SourceTree(root, path, source.revision[:12])
+            return CheckoutTree(await checkouts.check_out(repository, sha), path, revision, sha)
+        if checkout is not None:
+            root = await self.check_out(checkout)
+            return CheckoutTree(root, path, checkout.revision[:12])
         if revision is not None:
             raise AgentRejected(
                 f"revision {revision!r} needs a repository: set repoURL, or remove revision"
@@ -141,17 +141,17 @@ class Sources:
 
     async def find_version(
         self, path: str, repo_url: str, revision: str, side: Side, context: DispatchContext
-    ) -> SourceTree:
+    ) -> CheckoutTree:
         """Like `find`, for the `repoURL` and the `revision` in a side's own config.
 
         If the revision is the version's tag, checks out the commit that the version means.
         """
-        checkouts, repository = self._open_repository(repo_url, side.source)
+        checkouts, repository = self._open_repository(repo_url, side.checkout)
         if asks_for_version(side.agent_config.get("revision"), revision, side):
             revision = await find_version_revision(checkouts, repository, side, context)
         sha = await checkouts.resolve(repository, revision, context.plan_id)
         files = await check_out_version(checkouts, repository, sha, side, context)
-        return SourceTree(files.root, path, revision, files.commit, files.merged_into)
+        return CheckoutTree(files.root, path, revision, files.commit, files.merged_into)
 
     async def resolve(self, url: str, revision: str) -> str:
         """Return the commit that `revision` names now. Raises as `find` does."""
@@ -169,29 +169,29 @@ class Sources:
         location = parse_url_or_path(url)
         return self._resolve_allowed_path(location) if isinstance(location, Path) else location
 
-    async def merge(self, source: Source) -> Source:
+    async def merge(self, checkout: Checkout) -> Checkout:
         """Return the result of the source's `merges_into`. Raises AgentRejected for a conflict."""
-        if source.merges_into is None:
-            return source
+        if checkout.merges_into is None:
+            return checkout
         repository, sha = await merge_commits(
-            self._cache_root, Path(source.repository), *source.merges_into, source.revision
+            self._cache_root, Path(checkout.repository), *checkout.merges_into, checkout.revision
         )
-        return Source(str(repository), sha, source.url)
+        return Checkout(str(repository), sha, checkout.url)
 
-    async def check_out_source(self, source: Source) -> Path:
+    async def check_out(self, checkout: Checkout) -> Path:
         """Return a folder with the files of the repository being planned."""
-        if not source.revision:  # a copy of the work tree, which never changes
-            return Path(source.repository)
-        sha = await self._resolve_source(source)
-        return await self._unrestricted_checkouts.check_out(Path(source.repository), sha)
+        if not checkout.revision:  # a copy of the work tree, which never changes
+            return Path(checkout.repository)
+        sha = await self._resolve_checkout(checkout)
+        return await self._unrestricted_checkouts.check_out(Path(checkout.repository), sha)
 
-    async def compare(self, base: Source, head: Source) -> Changes:
+    async def compare(self, base: Checkout, head: Checkout) -> Changes:
         """Return the differences between two revisions of the repository being planned."""
-        roots = await asyncio.gather(*map(self.check_out_source, (base, head)))
+        roots = await asyncio.gather(*map(self.check_out, (base, head)))
 
         async def find_changes() -> Changes:
-            commits = [source for source in (base, head) if source.revision]
-            shas = [await self._resolve_source(source) for source in commits]
+            commits = [checkout for checkout in (base, head) if checkout.revision]
+            shas = [await self._resolve_checkout(checkout) for checkout in commits]
             checkouts, files = self._unrestricted_checkouts, set[str]()
             if len(commits) == 2:
                 files.update(await checkouts.list_changes(Path(head.repository), *shas))
@@ -207,19 +207,21 @@ class Sources:
 
         return await self._git_results.get_or_create(repr((base, head)), find_changes)
 
-    async def _resolve_source(self, source: Source) -> str:
-        if FULL_SHA.fullmatch(source.revision):
-            return source.revision
+    async def _resolve_checkout(self, checkout: Checkout) -> str:
+        if FULL_SHA.fullmatch(checkout.revision):
+            return checkout.revision
         return await self._git_results.get_or_create(
-            repr(source),
-            lambda: self._unrestricted_checkouts.resolve(Path(source.repository), source.revision),
+            repr(checkout),
+            lambda: self._unrestricted_checkouts.resolve(
+                Path(checkout.repository), checkout.revision
+            ),
         )
 
-    def _open_repository(self, url: str, source: Source | None) -> tuple[Checkouts, UrlOrPath]:
-        """Return a repository with its cache. A local path other than `source` must be allowed."""
+    def _open_repository(self, url: str, checkout: Checkout | None) -> tuple[Checkouts, UrlOrPath]:
+        """Return a repository and its cache. A local path other than `checkout` must be allowed."""
         checkouts, repository = self._checkouts, parse_url_or_path(url)
         if isinstance(repository, Path):
-            if is_planned_repository(repository, source):
+            if is_planned_repository(repository, checkout):
                 checkouts = self._unrestricted_checkouts
             elif repository.is_absolute():
                 repository = self._resolve_allowed_path(repository)
@@ -230,13 +232,13 @@ class Sources:
                 )
         return checkouts, repository
 
-    def _find_local(self, path: str) -> SourceTree:
+    def _find_local(self, path: str) -> CheckoutTree:
         """Find `path` in the allowed folders. A relative path is tried in each one, in order."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
         existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
         resolved = self._resolve_allowed_path(existing)
         root = next(r.resolve() for r in self._roots if resolved.is_relative_to(r.resolve()))
-        return SourceTree(root, str(resolved.relative_to(root)))
+        return CheckoutTree(root, str(resolved.relative_to(root)))
 
     def _resolve_allowed_path(self, path: Path) -> Path:
         """Return the real path. Raises AgentRejected unless `path` is absolute and allowed."""
