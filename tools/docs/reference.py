@@ -31,6 +31,7 @@ from foretell.model.diagnostic import ASSUMPTIONS, INFORMATIONAL
 from foretell.model.finding import Check
 from foretell.reasons import Reason
 from foretell.system.settings import PREFIX, Settings
+from foretell.text.durations import format_duration
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "docs" / "reference"
@@ -70,9 +71,8 @@ def _format_default(value: Any) -> str:
             text = value.value
         case bool():
             text = json.dumps(value)
-        case timedelta(days=days, seconds=seconds):
-            minutes = f"PT{seconds // 60}M" if seconds % 3600 else f"PT{seconds // 3600}H"
-            text = f"P{days}D" if days else seconds if seconds % 60 else minutes
+        case timedelta():
+            text = format_duration(value)
         case ByteSize():
             text = value.human_readable().replace(".0", "")
         case tuple():

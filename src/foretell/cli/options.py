@@ -4,12 +4,14 @@ import os
 import shutil
 import sys
 from dataclasses import dataclass, field
+from datetime import timedelta
 from enum import StrEnum
 from typing import Annotated, Final
 
 import typer
 
 from foretell.errors import InvalidRequest
+from foretell.text.durations import EXPECTED_DURATION, parse_duration
 
 EXIT_ERROR: Final = 1
 EXIT_CHANGES: Final = 2
@@ -69,6 +71,19 @@ DeploymentOption = Annotated[
     ),
 ]
 DEFAULT_SERVER = "http://127.0.0.1:8080"
+
+
+def parse_duration_option(text: str) -> timedelta:
+    """Parse an option's value, such as `30m`. Raises a usage error if it's invalid."""
+    duration = parse_duration(text)
+    if duration is None:
+        raise typer.BadParameter(EXPECTED_DURATION)
+    return duration
+
+
+def warn_about_old_option(old_name: str, replacement: str) -> None:
+    """Print a warning that an option has been renamed."""
+    typer.echo(f"warning: {old_name} is deprecated: use {replacement}", err=True)
 
 
 class Output(StrEnum):

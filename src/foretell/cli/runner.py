@@ -12,9 +12,8 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit, parse_duration_option
 from foretell.cli.signals import make_stop_event
-from foretell.inventory.validation import parse_duration
 from foretell.terraform.execution.job import Pod, run_job
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
 from foretell.terraform.execution.result import (
@@ -38,18 +37,11 @@ _HEADINGS: Final = {
 }
 
 
-def _parse_timeout(text: str) -> timedelta:
-    try:
-        return timedelta(0) if text == "0s" else parse_duration(text)
-    except ValueError as error:
-        raise typer.BadParameter(str(error)) from None
-
-
 def _make_timeout_option(default: str, description: str) -> Any:
     return typer.Option(
         default_factory=lambda: default,
         show_default=default,
-        parser=_parse_timeout,
+        parser=parse_duration_option,
         metavar="DURATION",
         help=description,
     )

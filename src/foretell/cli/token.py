@@ -10,6 +10,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
+from foretell.cli.options import parse_duration_option, warn_about_old_option
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Token, Workspace
 from foretell.errors import InvalidRequest, NotFound
@@ -38,9 +39,16 @@ def create(
     ],
     role: Annotated[Role, typer.Option(help="The token's role.")] = Role.PLANNER,
     workspace: WorkspaceOption = "",
-    expires_in_days: Annotated[
-        int | None, typer.Option(min=1, max=3660, help="Default: the token doesn't expire.")
+    lifetime: Annotated[
+        timedelta | None,
+        typer.Option(
+            "--expires-in",
+            parser=parse_duration_option,
+            metavar="DURATION",
+            help="The token's lifetime, such as 30m or 90d. Default: it doesn't expire.",
+        ),
     ] = None,
+    expires_in_days: Annotated[int | None, typer.Option(min=1, max=3660, hidden=True)] = None,
 ) -> None:
     """Create a token, and print it. You can't see it again later.
 
@@ -48,7 +56,12 @@ def create(
 
     Example:  foretell token create ci --workspace acme --role planner
     """
-    lifetime = None if expires_in_days is None else timedelta(days=expires_in_days)
+    if lifetime == timedelta(0):
+        raise InvalidRequest("--expires-in: expected a duration over 0")
+    if expires_in_days is not None:
+        warn_about_old_option("--expires-in-days", f"--expires-in {expires_in_days}d")
+        lifetime = lifetime or timedelta(days=expires_in_days)
+
     typer.echo(_run_with_store(lambda store: _create_token(store, name, role, workspace, lifetime)))
 
 

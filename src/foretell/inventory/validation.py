@@ -3,7 +3,6 @@
 pydantic finds the problems. This module describes them for people who write YAML.
 """
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
@@ -13,6 +12,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticCustomError
 
+from foretell.text.durations import EXPECTED_DURATION, parse_duration
 from foretell.text.invalid_values import describe_invalid_value
 
 STRICT: Final = ConfigDict(
@@ -24,32 +24,20 @@ STRICT: Final = ConfigDict(
 )
 """Keys are camelCase, unknown keys are errors, and values are never converted."""
 
-_DURATION = re.compile(r"(?:(\d{1,4})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?\Z")
 _MAX_DURATION = timedelta(hours=24)
 
 
-def parse_duration(value: Any) -> timedelta:
-    """Parse `90s`, `10m` or `1h30m`. Raises a ValueError that says what is expected."""
-    match = _DURATION.match(value) if isinstance(value, str) and value else None
-    if match is None:
-        raise PydanticCustomError("duration", "expected a duration such as 90s, 10m or 1h30m")
-    hours, minutes, seconds = (int(group or 0) for group in match.groups())
-    duration = timedelta(hours=hours, minutes=minutes, seconds=seconds)
+def _parse_time_limit(value: Any) -> timedelta:
+    duration = parse_duration(value)
+    if duration is None:
+        raise PydanticCustomError("duration", EXPECTED_DURATION)
     if not timedelta(0) < duration <= _MAX_DURATION:
         raise PydanticCustomError("duration", "expected a duration over 0 and at most 24h")
     return duration
 
 
-Duration = Annotated[timedelta, BeforeValidator(parse_duration)]
+Duration = Annotated[timedelta, BeforeValidator(_parse_time_limit)]
 """The type of a field that is written as `90s`, `10m` or `1h30m`."""
-
-
-def format_duration(duration: timedelta) -> str:
-    """Return the duration in the format of inventory files, such as `1h30m`."""
-    minutes, seconds = divmod(int(duration.total_seconds()), 60)
-    hours, minutes = divmod(minutes, 60)
-    parts = ((hours, "h"), (minutes, "m"), (seconds, "s"))
-    return "".join(f"{number}{unit}" for number, unit in parts if number)
 
 
 _MIN_PARTIAL_SIMILARITY = 70

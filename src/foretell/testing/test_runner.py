@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Annotated, Any, Final
 
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, BeforeValidator, Field
 
 from foretell.engine.agent.config import ConfigReader, is_template_or_reference
 from foretell.engine.agent.interface import Agent, AgentTools
@@ -16,10 +16,16 @@ from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
 from foretell.model.result import Action, Done, Kind, KindResult, Outcome, Pending, ResourceChange
 from foretell.text.diff.unified import TextDiff, diff_texts
+from foretell.text.durations import parse_duration
 
 KIND = Kind("plan")
 _MAX_BYTES = 20_000_000
 _PADDING_LINE = "line {:08d}: unchanged\n"
+
+
+def _convert_to_seconds(value: object) -> object:
+    duration = parse_duration(value)
+    return value if duration is None else duration.total_seconds()
 
 
 class TestRunnerConfig(BaseModel):
@@ -31,8 +37,12 @@ class TestRunnerConfig(BaseModel):
     __test__ = False  # pytest collects classes whose name begins with Test
     model_config = {**STRICT, "strict": False}
 
-    delay: Annotated[float, Field(ge=0, le=3600)] = 0
-    """Seconds to wait before the result, or between polls."""
+    delay: Annotated[
+        float,
+        Field(ge=0, le=3600),
+        BeforeValidator(_convert_to_seconds, json_schema_input_type=float | str),
+    ] = 0
+    """The wait before the result, or between polls: seconds, or a duration such as `5m`."""
     pending_rounds: Annotated[int, Field(ge=0, le=1000)] = 0
     """How often the agent is polled before the result."""
     fail: bool = False

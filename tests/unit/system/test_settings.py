@@ -31,7 +31,7 @@ def test_variables_take_precedence_over_the_file(
     assert settings.plan_deadline == timedelta(minutes=10)
 
 
-@pytest.mark.parametrize("text", ["300", "PT5M", "00:05:00"])
+@pytest.mark.parametrize("text", ["5m", "4m60s", "300", "PT5M", "00:05:00"])
 def test_durations_are_seconds_or_iso_8601(
     config_file: Path, monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:

@@ -65,7 +65,7 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         repository = MergedRepository(root, await read_origin(root), paths, runner)
         make_signer = partial(RecordSigner, key.encode(), tip.repository, scope=scope)
         limits = agent_settings.get(TerraformSettings)
-        cutoff = runner.clock.now() - timedelta(days=limits.approval_days)
+        cutoff = runner.clock.now() - limits.approval_ttl
         finder = MergeFinder(
             client.history, repository, tip, make_signer, cutoff, log, options.deployment
         )

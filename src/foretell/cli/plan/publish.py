@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -82,7 +81,7 @@ class _Publisher:
         from foretell.approvals.plan_record import sign_plans
         from foretell.terraform.local.side import read_repository_key
 
-        cutoff = SystemClock().now() - timedelta(settings.get(TerraformSettings).approval_days)
+        cutoff = SystemClock().now() - settings.get(TerraformSettings).approval_ttl
         decision = overrides.OverrideDecision(report, self._list_required_fixes(report))
         try:
             key = (read_repository_key(settings) or "").encode()

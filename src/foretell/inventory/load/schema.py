@@ -19,11 +19,12 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
-from foretell.inventory.validation import STRICT, Duration, format_duration, suggest
+from foretell.inventory.validation import STRICT, Duration, suggest
 from foretell.model.approvers import ApproverRule
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
+from foretell.text.durations import format_duration
 from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")

@@ -22,7 +22,6 @@ from foretell.inventory.load.schema import (
     PolicyModel,
     ResourceModel,
 )
-from foretell.inventory.validation import format_duration
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -41,6 +40,7 @@ from foretell.model.verdict import list_rules
 from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services
+from foretell.text.durations import format_duration
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.DEPLOYMENT: DeploymentModel,

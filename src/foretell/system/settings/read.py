@@ -12,6 +12,7 @@ from pydantic_core import ErrorDetails
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.system.settings.agents import make_settings_model
+from foretell.system.settings.renamed_keys import replace_old_names
 from foretell.system.settings.schema import Settings
 from foretell.text.invalid_values import describe_invalid_value
 from foretell.text.yaml import YamlLimits, load_documents
@@ -33,6 +34,7 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
     Raises InvalidRequest if a setting is invalid. The error names it, but omits its value.
     """
+    environ = replace_old_names(environ, _get_env_var_name)
     file = environ.get("FORETELL_CONFIG", "")
     env_values = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
@@ -141,7 +143,7 @@ def _read_settings_file(path: str) -> Mapping[str, Any]:
     content = documents[0].value if documents else {}
     if not isinstance(content, Mapping):
         raise InvalidRequest(f"FORETELL_CONFIG={path}: expected a map of settings")
-    return content
+    return replace_old_names(content, format_key=str)
 
 
 def _make_problem(error: ErrorDetails, file: str) -> Problem:

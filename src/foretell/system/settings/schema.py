@@ -15,13 +15,17 @@ from pydantic import (
     ConfigDict,
     Field,
     SecretStr,
+    ValidationError,
     ValidationInfo,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
     field_validator,
 )
 
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.model.roles import Role
+from foretell.text.durations import EXPECTED_DURATION, parse_duration
 from foretell.text.urls import is_secure_url
 
 
@@ -42,9 +46,16 @@ def find_cache_dir() -> Path:
     return Path(base).expanduser() / "foretell"
 
 
-def _parse_seconds(value: Any) -> Any:
-    """Convert a string of digits, such as an environment variable, to a number of seconds."""
-    return float(value) if isinstance(value, str) and value.strip().isdecimal() else value
+def _validate_duration(value: Any, validate_timedelta: ValidatorFunctionWrapHandler) -> Any:
+    """Accept `30m`, and also a number of seconds or ISO 8601, which pydantic parses."""
+    if isinstance(value, str) and value.strip().isdecimal():
+        value = float(value)
+
+    duration = parse_duration(value)
+    try:
+        return validate_timedelta(value if duration is None else duration)
+    except ValidationError:
+        raise ValueError(EXPECTED_DURATION) from None
 
 
 def _parse_map(value: Any) -> Any:
@@ -65,7 +76,7 @@ def _check_host(value: str) -> str:
 NonEmptyStr = Annotated[str, Field(min_length=1)]
 AbsolutePath = Annotated[Path, AfterValidator(Path.absolute)]
 PrivateHost = Annotated[str, AfterValidator(_check_host)]
-Duration = Annotated[timedelta, BeforeValidator(_parse_seconds)]
+Duration = Annotated[timedelta, WrapValidator(_validate_duration)]
 GITHUB_ISSUER = "https://token.actions.githubusercontent.com"
 _REPOSITORY = re.compile(r"[A-Za-z0-9_.-]+/([A-Za-z0-9_.-]+|\*)\Z")
 
@@ -344,7 +355,7 @@ class Settings(
     GithubSettings,
     GitlabSettings,
 ):
-    """All settings except those of agents. Durations are ISO 8601 (`PT10M`) or seconds."""
+    """All settings except those of agents."""
 
     def list_secrets(self) -> list[str]:
         """Return the values of the secret settings, so that they can be masked."""

@@ -7,7 +7,6 @@ from datetime import timedelta
 from typing import Any, Final
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.inventory.validation import format_duration
 from foretell.model.result import Pending
 from foretell.terraform.cloud.client import CloudWorkspace, TooManyRequests
 from foretell.terraform.cloud.follow_run import cancel_run, describe_cancellation
@@ -21,6 +20,7 @@ from foretell.terraform.cloud.json_api import CANNOT_QUEUE_HINT
 from foretell.terraform.cloud.run import Run, Stage, make_message_prefix
 from foretell.terraform.hcl import format_literal
 from foretell.terraform.repositories import RepositoryLocation
+from foretell.text.durations import format_duration
 
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
 

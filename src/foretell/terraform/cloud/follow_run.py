@@ -5,7 +5,6 @@ from datetime import timedelta
 from typing import Final, assert_never
 
 from foretell.errors import AgentRejected
-from foretell.inventory.validation import format_duration
 from foretell.model.result import Done, Outcome, Pending
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.invocation import (
@@ -17,6 +16,7 @@ from foretell.terraform.cloud.invocation import (
 )
 from foretell.terraform.cloud.read_plan import read_errored_run, read_plan
 from foretell.terraform.cloud.run import Run, Stage
+from foretell.text.durations import format_duration
 
 _CANCEL_COMMENT: Final = "Foretell no longer needs this plan"
 _MAX_CANCEL_ATTEMPTS: Final = 3

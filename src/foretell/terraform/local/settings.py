@@ -1,8 +1,11 @@
 """The settings of the `terraform` agent."""
 
+from datetime import timedelta
 from pathlib import Path
 
-from pydantic import BaseModel, PositiveInt, SecretStr
+from pydantic import BaseModel, Field, PositiveInt, SecretStr
+
+from foretell.system.settings.schema import Duration
 
 
 class TerraformSettings(BaseModel):
@@ -15,8 +18,8 @@ class TerraformSettings(BaseModel):
     plan_key: SecretStr | None = None
     """The key for approvals and overrides, and the default for `planKey`: 32 bytes or more. Servers
     ignore it."""
-    approval_days: PositiveInt = 7
-    """For how many days a review or a reaction counts as an approval or an override."""
+    approval_ttl: Duration = Field(default=timedelta(days=7), gt=timedelta(0))
+    """How long a review or a reaction counts as an approval or an override."""
     apply_concurrency: PositiveInt = 4
     """How many independent stacks `foretell apply` applies at once."""
     save_terraform: Path | None = None

@@ -22,7 +22,7 @@ def run(*arguments: str) -> str:
 
 
 def test_tokens_can_be_created_listed_and_revoked() -> None:
-    text = run("create", "ci", "--role", "admin", "--expires-in-days", "7").strip()
+    text = run("create", "ci", "--role", "admin", "--expires-in", "7d").strip()
     assert text.startswith("ft_")
     listed = run("list")
     assert "ci" in listed
