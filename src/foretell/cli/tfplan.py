@@ -92,7 +92,9 @@ Schemas = Annotated[
 ]
 KeyFile = Annotated[
     Path | None,
-    typer.Option(help=f"A file with the plan key: at least {MIN_KEY_BYTES} random bytes."),
+    typer.Option(
+        "--plan-key-file", help=f"A file with the plan key: at least {MIN_KEY_BYTES} random bytes."
+    ),
 ]
 KeyEnv = Annotated[
     str, typer.Option(metavar="NAME", help="An environment variable with the plan key.")
@@ -100,12 +102,12 @@ KeyEnv = Annotated[
 
 
 def read_key(file: Path | None, variable: str) -> bytes:
-    """Return the plan key of `--key-file` or `--key-env`.
+    """Return the plan key of `--plan-key-file` or `--key-env`.
 
     Raises InvalidRequest unless exactly one of them is set.
     """
     if bool(file) == bool(variable):
-        raise InvalidRequest("pass the plan key with either --key-file or --key-env")
+        raise InvalidRequest("pass the plan key with either --plan-key-file or --key-env")
     if file is not None:
         return read_key_file(file)
     if not os.environ.get(variable):
@@ -317,7 +319,7 @@ def print_hash(
     The same changes have the same hash. If any value differs, even a secret, so does the hash.
     To apply exactly this plan, pass the hash to `foretell apply`.
 
-    Example:  foretell tfplan hash plan.json --key-file plan.key
+    Example:  foretell tfplan hash plan.json --plan-key-file plan.key
     """
     from foretell.system.settings import read_settings  # slow to import
 

@@ -538,7 +538,7 @@ def test_options_choose_which_names_are_secret(command: DiffCommand, write: Writ
     assert "one" in command(*sides)[1]
     _, out, _ = command(*sides, "--mask-name", "K")
     assert "one" not in out
-    assert "one" in command(*sides, "--mask-name", "*", "--unmask-name", "K")[1]
+    assert "one" in command(*sides, "--mask-name", "*", "--show-name", "K")[1]
 
 
 def test_differences_between_two_renders_are_not_changes(

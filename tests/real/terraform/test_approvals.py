@@ -366,7 +366,7 @@ def test_an_apply_cannot_read_the_key_or_the_token(repo: Repository, tmp_path: P
     command = f"umount /proc {key_file}; cat {files} > {loot}; true"
     provisioner = f'provisioner "local-exec" {{ command = "{command}" }}'
     repo.commit({"infra/main.tf": resource("1", provisioner)})
-    options = f"--expect-plan {repo.approve()} --key-file {key_file} --allow-provisioners"
+    options = f"--expect-plan {repo.approve()} --plan-key-file {key_file} --allow-provisioners"
     script = f"ALIAS={KEY} GITHUB_TOKEN={GITHUB_TOKEN} {FORETELL} apply infra {options}; true"
     subprocess.run(["sh", "-ec", script], check=True, capture_output=True)
     assert b"TF_IN_AUTOMATION" in loot.read_bytes()

@@ -118,3 +118,18 @@ def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     code = f"import sys; {imports}print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert not {"httpx", "jinja2", "jwt", "rich", "structlog"}.intersection(modules)
+
+
+@pytest.mark.parametrize(
+    ("command", "warning"),
+    [
+        ("tfplan hash --key-file key", "--key-file is deprecated: use --plan-key-file"),
+        ("apply --key-file=key", "--key-file is deprecated: use --plan-key-file"),
+        ("diff --unmask-name token", "--unmask-name is deprecated: use --show-name"),
+    ],
+)
+def test_an_old_option_is_accepted_with_a_warning(
+    command: str, warning: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run([*command.split(), "--help"]) == 0
+    assert capsys.readouterr().err == f"warning: {warning}\n"

@@ -118,7 +118,7 @@ def test_reads_a_binary_plan_in_the_folder_with_its_providers(foretell) -> None:
 
 
 def test_prints_only_the_hash(foretell) -> None:
-    code, stdout, stderr = foretell("hash", "delete.json", "--key-file", "key")
+    code, stdout, stderr = foretell("hash", "delete.json", "--plan-key-file", "key")
     assert code == 0
     assert len(stdout) == len("p2:") + 64 + 1
     assert stdout.startswith("p2:")
@@ -129,7 +129,7 @@ def test_a_text_key_is_the_same_in_a_file_and_in_a_variable(foretell, monkeypatc
     monkeypatch.setenv("KEY", "k" * 32)
     expected = foretell("hash", "delete.json", "--key-env", "KEY")
     Path("key").write_text("k" * 32 + "\n")
-    assert foretell("hash", "delete.json", "--key-file", "key") == expected
+    assert foretell("hash", "delete.json", "--plan-key-file", "key") == expected
 
 
 @pytest.mark.parametrize("key", [b"k" * 31 + b"\n", b"\xff" * 32 + b"\n"])
@@ -167,8 +167,8 @@ def test_applies_masks_from_options(foretell, monkeypatch: pytest.MonkeyPatch) -
     ("arguments", "message"),
     [
         (["show", "missing.json"], "missing.json can't be read: No such file"),
-        (["hash", "delete.json", "--key-file", "missing"], "key file missing can't be read"),
-        (["hash", "delete.json"], "either --key-file or --key-env"),
+        (["hash", "delete.json", "--plan-key-file", "missing"], "key file missing can't be read"),
+        (["hash", "delete.json"], "either --plan-key-file or --key-env"),
         (["hash", "delete.json", "--key-env", "NO_SUCH_KEY"], "the variable is not set"),
         (["show", "main.tf"], "main.tf: the plan is not JSON"),
         (["compare", "-", "-"], "only one of the two"),
@@ -187,5 +187,5 @@ def test_wrong_input_gives_a_clear_message(foretell, arguments: list[str], messa
 def test_refuses_a_short_key_without_showing_it(foretell) -> None:
     Path("short").write_bytes(b"short-key-bytes")
     with pytest.raises(InvalidRequest, match="32 bytes") as caught:
-        foretell("hash", "delete.json", "--key-file", "short")
+        foretell("hash", "delete.json", "--plan-key-file", "short")
     assert "short-key-bytes" not in str(caught.value)

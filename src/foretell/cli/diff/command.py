@@ -206,10 +206,10 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         list[str] | None,
         typer.Option("--mask-name", metavar="GLOB", help="Also mask values with this name."),
     ] = None,
-    unmask_names: Annotated[
+    show_names: Annotated[
         list[str] | None,
         typer.Option(
-            "--unmask-name",
+            "--show-name",
             metavar="GLOB",
             help="Show values with this name, even if the name suggests a secret.",
         ),
@@ -249,7 +249,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     _check_arguments(request)
     options = CompareOptions(
         default_namespace=namespace,
-        names=SecretNames(tuple(mask_names or ()), tuple(unmask_names or ())),
+        names=SecretNames(tuple(mask_names or ()), tuple(show_names or ())),
         live=live,
         context=context_lines,
     )
