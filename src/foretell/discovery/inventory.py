@@ -106,7 +106,7 @@ def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> 
         yield (
             f"{folder} would get the credentials of {target.environment}, but the target branch "
             "doesn't have this folder in that environment. So it's planned only after the merge. "
-            "To allow it now, first add a glob for it to `discovery.stacks.folders` there."
+            "To allow it now, first add a glob for it to `discovery.stacks.paths` there."
         )
 
 
@@ -131,7 +131,7 @@ def _ask_if_stack_exists(target: DiscoveredTarget, settings: DiscoveryModel) -> 
 
 def _explain_how_to_resolve(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
     if settings.stacks:
-        return "To resolve this, correct its line in `discovery.stacks.folders`."
+        return "To resolve this, correct its line in `discovery.stacks.paths`."
     return (
         "To resolve this, add the list that `foretell inventory discover` prints to the "
         f"inventory, and correct this line: `{target.list_line}`"

@@ -408,9 +408,9 @@ class DiscoveredRepository:
     def _propose_stacks(self, asked: Sequence[DiscoveredTarget]) -> Suggestion:
         """Return the whole list of stacks, or if there is one, the lines of the `asked` ones."""
         if not self.settings.stacks:
-            return {"stacks": {"folders": self.stacks.lines}}
+            return {"stacks": {"paths": self.stacks.lines}}
         lines = {target.path or ".": self.stacks.lines[target.path or "."] for target in asked}
-        return {"stacks": {"folders": lines} if lines else {"enabled": True}}
+        return {"stacks": {"paths": lines} if lines else {"enabled": True}}
 
     def _list_inputs(self, stacks: Sequence[DiscoveredTarget]) -> tuple[str, ...]:
         paths: set[str] = set()

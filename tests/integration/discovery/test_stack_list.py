@@ -22,7 +22,7 @@ discovery:
     varFiles: ["/environments/{{ environment.name }}.tfvars"]
     backendConfig: {bucket: states, key: "{{ environment.name }}/{{ folder.name }}"}
     env: [{name: TF_VAR_role, from: PROD_ROLE, environments: [prod]}]
-    folders:
+    paths:
       components/gateway: [dev, prod]
       components/shutter: [dev]
 """
@@ -174,7 +174,7 @@ def test_a_question_shows_the_line_that_answers_it(discover: Discover) -> None:
     files = {"db/main.tf": code, "inventory.yaml": GUESSES_WITH_ROLE}
     text = join_questions(discover(files, {"db/new.tf": "# new"}))
     line = text.rpartition("correct this line: ")[2].strip("`")
-    files["inventory.yaml"] = f"discovery: {{stacks: {{folders: {{{line}}}}}}}"
+    files["inventory.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
     answered = discover(files, {"db/new.tf": "# new"})
     assert not answered.questions
     assert {item["workspace"] for item in read_configs(answered.head).values()} == {"prod", None}

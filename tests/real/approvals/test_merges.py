@@ -36,7 +36,7 @@ from tests.support.terraform.terragrunt_repository import create_units, list_uni
 
 KEY = "canary-plan-key-" + "k" * 16
 DNS = "live/dev/dns/main.tf"
-DISCOVERY = "discovery: {stacks: {workspace: blue, folders: {live/dev/dns: [dev]}}}"
+DISCOVERY = "discovery: {stacks: {workspace: blue, paths: {live/dev/dns: [dev]}}}"
 GUESSES = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 BY_WORKSPACE = """\
 locals { sizes = { default = 1, live = 1, blue = 1 } }
@@ -483,7 +483,7 @@ def test_an_approval_with_variables_can_be_applied_by_its_hash(shop: Shop) -> No
     [
         "",
         '    "*": {jobAgentConfig: {question: ""}}\n',
-        "  stacks: {folders: {playground/prod: [prod]}}\n",
+        "  stacks: {paths: {playground/prod: [prod]}}\n",
     ],
 )
 def test_a_new_folder_cannot_get_the_role_of_production(
@@ -637,7 +637,7 @@ def test_an_overridden_rule_lets_only_that_plan_be_applied(shop: Shop, github: G
 
 
 PROTECTED = """\
-discovery: {stacks: {folders: {live/dev/dns: [prod]}}}
+discovery: {stacks: {paths: {live/dev/dns: [prod]}}}
 approvers: {prod: {teams: [acme/sre]}}
 """
 
@@ -647,7 +647,7 @@ def test_moving_a_stack_does_not_escape_its_approvers(shop: Shop, github: Github
     github.push()
     shop.append(DNS, OLD_FIREWALL)
     shop.stacks.git("mv", "live/dev/dns", "live/toy")
-    shop.stacks.write("inventory.yaml", "discovery: {stacks: {folders: {live/toy: [dev]}}}")
+    shop.stacks.write("inventory.yaml", "discovery: {stacks: {paths: {live/toy: [dev]}}}")
     assert "warning: approvers of prod weakened" in shop.run("plan --base HEAD")
     github.open(1)
     assert "approvers of prod weakened" in github.read(1)[0]

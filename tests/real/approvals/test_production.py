@@ -25,7 +25,7 @@ on: {pull_request: {}, push: {branches: [main]}, issue_comment: {types: [created
 jobs: {foretell: {runs-on: ubuntu-latest, steps: [{run: foretell}]}}
 """
 INVENTORY = f"""\
-discovery: {{stacks: {{folders: {{db: [prod]}}}}}}
+discovery: {{stacks: {{paths: {{db: [prod]}}}}}}
 approvers: {{prod: {{users: [{REVIEWER}, {VISITOR}], count: 2}}}}
 """
 BACKEND = 'terraform {\n  backend "local" { path = "STATE" }\n}\n'

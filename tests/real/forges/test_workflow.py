@@ -16,7 +16,7 @@ INVENTORY = """\
 discovery:
   stacks:
     env: [AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY]
-    folders: {infra: [default]}
+    paths: {infra: [default]}
 """
 
 

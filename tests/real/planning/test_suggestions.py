@@ -335,8 +335,8 @@ def test_init_reports_a_broken_chart(shop: Shop) -> None:
 @pytest.mark.parametrize(
     ("settings", "problem"),
     [
-        ("stacks: {folders: {dns: [prod]}}", "dns has no Terraform code"),
-        ("stacks: {workspace: '{{ env.name }}', folders: {db: [prod]}}", "env"),
+        ("stacks: {paths: {dns: [prod]}}", "dns has no Terraform code"),
+        ("stacks: {workspace: '{{ env.name }}', paths: {db: [prod]}}", "env"),
         ("apps: {paths: {chrat: [prod]}}", "chrat has nothing to deploy"),
         ("apps: {valuesFiles: [a.yaml], paths: {chart: [prod]}}", "chart/a.yaml doesn't exist"),
         ("apps: {paths: {apps/web/prod: [{name: a, values: {b: c}}]}}", "only a chart"),

@@ -13,7 +13,7 @@ from tests.support.terraform.stack_plans import Plan, get_message, join_details,
 from tests.support.terraform.stack_repository import StackRepository
 
 BACKEND = 'terraform {\n  backend "local" { path = "STATES/db.tfstate" }\n}\n'
-LIST = "discovery:\n  stacks:\n    folders: {live/db: [prod]}\n"
+LIST = "discovery:\n  stacks:\n    paths: {live/db: [prod]}\n"
 MODES_WRAPPER = """\
 #!/bin/sh
 [ "$1" = plan ] || exec {program} "$@"
@@ -128,7 +128,7 @@ def test_a_variable_that_only_the_job_has_makes_a_stack_unknown(
 @pytest.mark.parametrize(
     "inventory",
     [
-        LIST.replace("folders:", "vars: {env: prod}\n    folders:"),
+        LIST.replace("paths:", "vars: {env: prod}\n    paths:"),
         LIST + "  overrides: {db: {jobAgentConfig: {vars: {env: prod}}}}",
     ],
 )

@@ -353,7 +353,7 @@ def test_a_variable_that_a_unit_reads_has_to_be_passed(
 def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:
     stage = '{name: STAGE, value: "{{ environment.name }}"}'
     folders = "{live/dev/up: [a, b], live/dev/down: [a, b]}"
-    units.write("inventory.yaml", f"discovery: {{stacks: {{env: [{stage}], folders: {folders}}}}}")
+    units.write("inventory.yaml", f"discovery: {{stacks: {{env: [{stage}], paths: {folders}}}}}")
     note = 'inputs = { note = file("../${get_env("STAGE")}.txt") }\n'
     units.add_unit("up", INCLUDE + note, _RESOURCE + 'output "id" { value = terraform_data.a.id }')
     reader = (

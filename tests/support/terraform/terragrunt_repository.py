@@ -114,6 +114,6 @@ def create_units(repository: StackRepository, *environments: str) -> None:
 
 def list_units(repository: StackRepository) -> None:
     """Commit a list of all units, so that those without a state are planned as new."""
-    stacks = "discovery:\n  stacks: {folders: {live/*/*: [default]}}\n"
+    stacks = "discovery:\n  stacks: {paths: {live/*/*: [default]}}\n"
     repository.replace("inventory.yaml", "discovery:\n", stacks)
     repository.commit()

@@ -398,3 +398,18 @@ def test_global_ignore_rules_come_before_those_of_deployments() -> None:
 )
 def test_an_invalid_ignore_rule_is_reported_with_its_location(text: str, expected: str) -> None:
     assert expected in str(find_problem(text))
+
+
+def test_the_old_key_for_stack_paths_is_read_with_a_warning() -> None:
+    text = "discovery:\n  stacks:\n    paths: {db: [prod]}\n"
+    new = parse_inventory({"a.yaml": text})
+    old = parse_inventory({"a.yaml": text.replace("paths", "folders")})
+
+    assert old.discovery_settings == new.discovery_settings
+    assert not new.warnings
+    (warning,) = old.warnings
+    assert str(warning).startswith("a.yaml:3")
+    assert "discovery.stacks.paths" in warning.message
+
+    with pytest.raises(InvalidRequest, match="merge the two"):
+        parse_inventory({"a.yaml": text + "    folders: {}"})

@@ -33,7 +33,7 @@ def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> l
     shared = _choose_options(all_stacks, _NO_OPTIONS)
     changed = _list_differences(_NO_OPTIONS, shared)
     lines = [f"{key}: {format_flow(value)}" for key, value in changed.items()]
-    lines.append("folders:")
+    lines.append("paths:")
     for folder, stacks in sorted(stacks_by_folder.items()):
         line = format_folder_line(folder, stacks, shared)
         if questions := [entry for stack in stacks for entry in stack.variant.questions]:

@@ -13,9 +13,9 @@ from foretell.discovery.terraform.variants import STATE_KEYS, FoundStack, StackV
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import (
     StackEnvironmentModel,
-    StackFolderModel,
     StackListModel,
     StackOptionsModel,
+    StackPathModel,
 )
 from foretell.inventory.template import render_in_process
 from foretell.model.context import merge_config
@@ -43,10 +43,10 @@ class StackList:
 
     def __init__(self, model: StackListModel, folders: StackFolders) -> None:
         self._model, self._folders = model, folders
-        self.entries: dict[str, StackFolderModel] = {}
+        self.entries: dict[str, StackPathModel] = {}
         self.unused_patterns: list[str] = []
         # A folder's own line wins over a glob, wherever it stands.
-        lines = model.folders or {}
+        lines = model.paths or {}
         for pattern in sorted(lines, key=lambda pattern: not has_wildcard(pattern)):
             matches = sorted(folders.files.expand([pattern]))
             if has_wildcard(pattern):
@@ -78,7 +78,7 @@ class StackList:
         return len({variant.state for variant in variants}) < len(variants)
 
     def _make_stack(
-        self, folder: str, entry: StackFolderModel, environment: StackEnvironmentModel
+        self, folder: str, entry: StackPathModel, environment: StackEnvironmentModel
     ) -> FoundStack:
         names = _name_target(self._folders.read_names(folder), environment.name)
         templates = merge_config(*map(_dump_options, (self._model, entry, environment)))

@@ -172,11 +172,11 @@ class RepositoryStackFinder:
         text = (
             f"Do you deploy {folder or 'the top folder'}? It isn't planned, because the list of "
             "stacks lacks it. To plan it, add a line with its environments to "
-            f"`discovery.stacks.folders`, such as `{format_folder_line(folder, names_only)}`. "
+            f"`discovery.stacks.paths`, such as `{format_folder_line(folder, names_only)}`. "
             f"Otherwise, add `{format_folder_line(folder, [])}`."
         )
         return Question(
-            text, paths, {"stacks": {"folders": {folder or ".": describe_folder(names_only)}}}
+            text, paths, {"stacks": {"paths": {folder or ".": describe_folder(names_only)}}}
         )
 
     def list_missing_paths(self) -> Iterator[str]:
@@ -184,7 +184,7 @@ class RepositoryStackFinder:
         if not self._lists:
             return
         for pattern in self._lists[-1].unused_patterns:
-            yield f"discovery.stacks.folders: {pattern} has no Terraform code"
+            yield f"discovery.stacks.paths: {pattern} has no Terraform code"
         for revisions in self.stacks.values():
             for stack in revisions.get(len(self._lists) - 1, ()):
                 for path in stack.variant.files:

@@ -28,11 +28,12 @@ from foretell.inventory.load.check import (
     find_warnings,
 )
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
-from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
+from foretell.inventory.load.schema import OLD_STACK_PATHS_KEY, DiscoveryModel, InventoryModel
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
+from foretell.text.nested import get_map
 
 DEFAULT_WORKSPACE = "default"
 _EXTENSIONS = (".yaml", ".yml")
@@ -51,8 +52,8 @@ class LoadedInventory:
     """An inventory with its workspace and the results of its checks.
 
     `workspace` is a slug. `jq_expressions` has the jq expressions of the ignore rules with their
-    locations. They aren't checked yet: pass them to `check_jq`. `warnings` and `targets` are empty
-    if the inventory was loaded without `agents`.
+    locations. They aren't checked yet: pass them to `check_jq`. If the inventory was loaded
+    without `agents`, `targets` is empty, and `warnings` only lists deprecated keys.
 
     Unless the inventory `lists_deployments`, they're discovered with the settings in `discovery`,
     and compared as `compare` says. The defaults describe a repository without an inventory.
@@ -171,6 +172,7 @@ def _parse_files(
     loaded = LoadedInventory(
         workspace,
         inventory,
+        warnings=tuple(_find_old_keys(sources)),
         jq_expressions=jq_expressions,
         lists_deployments=parsed.lists_deployments,
         discovery_settings=next(
@@ -185,6 +187,13 @@ def _parse_files(
     return loaded, parsed
 
 
+def _find_old_keys(sources: Sequence[SourceFile]) -> Iterator[Problem]:
+    for source in sources:
+        if OLD_STACK_PATHS_KEY in get_map(source.value, "discovery", "stacks"):
+            path = "discovery", "stacks", OLD_STACK_PATHS_KEY
+            yield source.make_problem(path, "this key is deprecated: use `discovery.stacks.paths`")
+
+
 def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
 ) -> tuple[LoadedInventory, AgentConfigs]:
@@ -192,7 +201,7 @@ def _add_targets(
     targets, selector_errors = find_targets(loaded.inventory)
     warnings = tuple(find_warnings(parsed, loaded.inventory, targets, selector_errors))
     configs = collect_configs(parsed, loaded.inventory, targets)
-    return replace(loaded, warnings=warnings, targets=targets), configs
+    return replace(loaded, warnings=(*loaded.warnings, *warnings), targets=targets), configs
 
 
 def _list_jq_expressions(parsed: ParsedInventory) -> Iterator[tuple[str, Problem]]:
@@ -246,7 +255,7 @@ def _advise(error: FieldError) -> str:
     if error.path == ("discovery", "workspaces"):
         return (
             "unknown key; list the workspaces under `discovery.stacks`, as in "
-            '`{workspace: "{{ environment.name }}", folders: {db: [staging, prod]}}`'
+            '`{workspace: "{{ environment.name }}", paths: {db: [staging, prod]}}`'
         )
     if error.path == ("discovery", "sharedValues"):
         return (

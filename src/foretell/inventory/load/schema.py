@@ -28,6 +28,7 @@ from foretell.text.durations import format_duration
 from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
+OLD_STACK_PATHS_KEY = "folders"
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -340,22 +341,20 @@ def _reject_duplicates(environments: list[Any]) -> list[Any]:
     return environments
 
 
-class StackFolderModel(StackOptionsModel):
+class StackPathModel(StackOptionsModel):
     """A root module or a unit. If it has no options of its own, write only its environments."""
 
     environments: Annotated[list[StackEnvironment], AfterValidator(_reject_duplicates)]
     """The folder has one stack for each of these."""
 
 
-def _expand_folder(value: Any) -> Any:
+def _expand_path(value: Any) -> Any:
     return {"environments": value} if isinstance(value, list) else value
 
 
-StackFolder = Annotated[
-    StackFolderModel,
-    BeforeValidator(
-        _expand_folder, json_schema_input_type=list[StackEnvironment] | StackFolderModel
-    ),
+StackPath = Annotated[
+    StackPathModel,
+    BeforeValidator(_expand_path, json_schema_input_type=list[StackEnvironment] | StackPathModel),
 ]
 
 
@@ -366,8 +365,20 @@ class StackListModel(StackOptionsModel):
     """Whether to plan the stacks. `foretell init` writes `false`, because a plan runs code."""
     env: list[str | JsonMap] = []
     """The environment variables that Terraform gets, as in the config of the agent `terraform`."""
-    folders: dict[PathPattern, StackFolder] | None
-    """By folder or glob: a list of environments, or a map with `environments` and these options."""
+    paths: dict[PathPattern, StackPath] | None
+    """By path or glob: a list of environments, or a map with `environments` and these options."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _accept_old_key(cls, value: Any) -> Any:
+        if not isinstance(value, dict) or OLD_STACK_PATHS_KEY not in value:
+            return value
+        if "paths" in value:
+            raise ValueError(f"`{OLD_STACK_PATHS_KEY}` is the old name of `paths`: merge the two")
+
+        renamed = dict(value)
+        renamed["paths"] = renamed.pop(OLD_STACK_PATHS_KEY)
+        return renamed
 
 
 class AppOptionsModel(StrictModel):
@@ -407,7 +418,7 @@ class AppPathModel(AppOptionsModel):
 
 AppPath = Annotated[
     AppPathModel,
-    BeforeValidator(_expand_folder, json_schema_input_type=list[AppEnvironment] | AppPathModel),
+    BeforeValidator(_expand_path, json_schema_input_type=list[AppEnvironment] | AppPathModel),
 ]
 
 
