@@ -11,14 +11,15 @@ from typing import Any
 
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.authority import has_own_credentials
+from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.context import merge_config
+from foretell.model.inventory import NO_GUESSES, Guesses
 
 DEPLOYMENT_KEY = "deployment"
 """A resource's metadata key for the slug of the only deployment that it belongs to."""
 
 _PATH, _FILES = "{{ resource.config.path }}", "{{ resource.config.files }}"
-_QUESTION_KEYS = ("question", "questionIfNoState")
 _RELEASE = {
     "releaseName": "{{ resource.config.releaseName }}",
     "valuesFiles": _FILES,
@@ -36,7 +37,7 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
         "varFiles": _FILES,
         **{
             key: f"{{{{ resource.config.{key} }}}}"
-            for key in ("workspace", "vars", "backendFiles", "backendConfig", *_QUESTION_KEYS)
+            for key in ("workspace", "vars", "backendFiles", "backendConfig")
         },
     },
 }
@@ -44,21 +45,22 @@ _AGENT_CONFIGS: dict[Tool, dict[str, Any]] = {
 
 def describe_targets(
     targets: Sequence[DiscoveredTarget], settings: DiscoveryModel, assumed_aliases: Sequence[str]
-) -> dict[str, Any]:
-    """Return the content of an inventory file for the targets of one revision."""
+) -> DiscoveredItems:
+    """Return the inventory items for the targets of one revision."""
     targets_by_slug = defaultdict(list)
     for target in targets:
         targets_by_slug[target.deployment].append(target)
-    return {
+
+    content = {
         "jobAgents": [
-            _describe_agent(tool, targets, settings, assumed_aliases)
+            _describe_agent(tool, targets, settings)
             for tool in sorted({target.tool for target in targets})
         ],
         "environments": [
             {"name": name, "resourceSelector": _select("resource.metadata.environment", name)}
             for name in sorted({target.environment for target in targets})
         ],
-        "resources": [_describe_resource(target, settings) for target in targets],
+        "resources": [_describe_resource(target) for target in targets],
         "deployments": [
             {
                 "name": slug,
@@ -69,6 +71,25 @@ def describe_targets(
             for slug, group in sorted(targets_by_slug.items())
         ],
     }
+    guesses = {
+        target.identifier: _collect_guesses(target, settings, assumed_aliases) for target in targets
+    }
+    return DiscoveredItems(content, guesses)
+
+
+def _collect_guesses(
+    target: DiscoveredTarget, settings: DiscoveryModel, assumed_aliases: Sequence[str]
+) -> Guesses:
+    match target.tool:
+        case Tool.TERRAFORM:
+            return Guesses(
+                ambiguity=next(list_stack_questions(target, settings), ""),
+                ambiguity_if_no_state=_ask_if_stack_exists(target, settings),
+            )
+        case Tool.HELM:
+            return NO_GUESSES
+        case _:
+            return Guesses(assumed_aliases=tuple(assumed_aliases))
 
 
 def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
@@ -157,10 +178,7 @@ def _select(field: str, value: str) -> str:
 
 
 def _describe_agent(
-    tool: Tool,
-    targets: Sequence[DiscoveredTarget],
-    settings: DiscoveryModel,
-    assumed_aliases: Sequence[str],
+    tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> dict[str, Any]:
     config = dict(_AGENT_CONFIGS[tool])
     if tool is not Tool.TERRAFORM:
@@ -169,15 +187,13 @@ def _describe_agent(
         config["applicationRows"] = True
         keys = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
         config |= settings.model_dump(include=keys, by_alias=True, exclude_defaults=True)
-        if assumed_aliases:
-            config["assumedAliases"] = list(assumed_aliases)
         if any(target.cluster_secrets for target in targets):
             config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
     agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
 
-def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
+def _describe_resource(target: DiscoveredTarget) -> dict[str, Any]:
     config: dict[str, Any] = {"path": target.path or "."}
     match target.tool:
         case Tool.HELM | Tool.APP_OF_APPS:
@@ -188,8 +204,6 @@ def _describe_resource(target: DiscoveredTarget, settings: DiscoveryModel) -> di
             }
         case Tool.TERRAFORM:
             config |= target.variant.describe(target.path)
-            config["question"] = next(list_stack_questions(target, settings), "")
-            config["questionIfNoState"] = _ask_if_stack_exists(target, settings)
         case Tool.HELMFILE:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:

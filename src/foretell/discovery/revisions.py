@@ -35,6 +35,7 @@ from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import (
+    DiscoveredItems,
     InstalledAgents,
     LoadedInventory,
     add_items,
@@ -338,8 +339,8 @@ class DiscoveredRepository:
         """The Terraform stacks of all revisions."""
         return self.found.stacks
 
-    def describe(self, revision: int) -> dict[str, object]:
-        """Return the content of an inventory file for the revision at this position."""
+    def describe(self, revision: int) -> DiscoveredItems:
+        """Return the inventory items for the revision at this position."""
         targets = [target for target in self.targets if target.revision == revision]
         enabled = [target for target in targets if is_enabled(target, self.settings)]
         return describe_targets(enabled, self.settings, self.found.aliases.assumed)

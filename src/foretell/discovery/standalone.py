@@ -5,7 +5,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from typing import Any
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.apps import AppList
@@ -19,6 +18,7 @@ from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.assumptions import describe_revisions
+from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
@@ -72,12 +72,12 @@ class StandaloneSource:
 class StandaloneSources:
     """What to render on its own.
 
-    `inventories` has the content of an inventory file for each revision, and `assumptions` an
+    `inventories` has the inventory items for each revision, and `assumptions` an
     entry for each of their resources, by identifier. `unlisted` are the files in a kustomization's
     folder that no kustomization lists.
     """
 
-    inventories: Sequence[Mapping[str, Any]]
+    inventories: Sequence[DiscoveredItems]
     assumptions: Mapping[str, Assumption]
     unlisted: frozenset[str] = frozenset()
     strays: frozenset[str] = frozenset()
@@ -319,9 +319,9 @@ def _describe(
     assumed_aliases: Sequence[str],
     *,
     splits_applications: bool,
-) -> dict[str, Any]:
+) -> DiscoveredItems:
     targets = [source.target for source in sources if source.guess.revision == revision]
-    content = describe_targets(targets, settings, assumed_aliases)
-    for agent in content["jobAgents"]:
+    items = describe_targets(targets, settings, assumed_aliases)
+    for agent in items.content["jobAgents"]:
         agent["config"]["applicationRows"] = splits_applications
-    return content
+    return items

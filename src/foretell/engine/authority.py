@@ -105,6 +105,8 @@ def _list_privileges(agent: AgentSpec, side: Side, keys: AgentKeys) -> dict[str,
             # URLs and secret references have a colon. Paths and versions don't.
             if ":" in str(inputs) or not _SIMPLE_TEMPLATE.fullmatch(str(value)):
                 privileges[digest("connection", agent.type, key, inputs)] = key
+    for url in side.guesses.assumed_aliases:
+        privileges[digest("alias", agent.type, url)] = "an assumed repository alias"
     return privileges
 
 
@@ -142,7 +144,11 @@ def _list_fixed_keys(side: Side, code_keys: Collection[str]) -> Iterator[tuple[s
 
 def digest_config(agent_type: str, side: Side | None) -> str:
     """Return a digest that is equal for two sides if their configs render the same."""
-    return digest("config", agent_type, side and _add_template_inputs(side.agent_config, side))
+    if side is None:
+        return digest("config", agent_type, None)
+
+    inputs = _add_template_inputs(side.agent_config, side)
+    return digest("config", agent_type, inputs, asdict(side.guesses))
 
 
 def _add_template_inputs(value: Any, side: Side) -> list[Any]:

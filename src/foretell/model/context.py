@@ -14,9 +14,11 @@ from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     CLUSTER_LABEL,
     COMPARE_ALL,
+    NO_GUESSES,
     AgentSpec,
     CompareSettings,
     Deployment,
+    Guesses,
     Resource,
     Variable,
     VariableValue,
@@ -126,6 +128,7 @@ class Side:
     request_config: JsonObject = field(default_factory=dict)
     clusters: tuple[JsonObject, ...] = ()
     is_merge_base: bool = False
+    guesses: Guesses = NO_GUESSES
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables for templates.
@@ -376,4 +379,5 @@ class SideBuilder:
             inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},
             clusters=self.clusters,
+            guesses=target.resource.guesses,
         )

@@ -150,6 +150,24 @@ class Environment:
 
 
 @dataclass(frozen=True, slots=True)
+class Guesses:
+    """Discovery's uncertain guesses about a resource. An inventory file can't set them.
+
+    Attributes:
+        assumed_aliases: URLs that only seem to refer to the planned repository.
+        ambiguity: Why a Terraform stack can't be planned, or "". Its result is then Unknown.
+        ambiguity_if_no_state: The same for a guessed stack, in case it turns out to have no state.
+    """
+
+    assumed_aliases: tuple[str, ...] = ()
+    ambiguity: str = ""
+    ambiguity_if_no_state: str = ""
+
+
+NO_GUESSES = Guesses()
+
+
+@dataclass(frozen=True, slots=True)
 class Resource:
     """A place to deploy to, such as a cluster, a namespace or a Terraform workspace."""
 
@@ -161,6 +179,7 @@ class Resource:
     config: JsonObject = field(default_factory=dict)
     metadata: JsonObject = field(default_factory=dict)
     variables: JsonObject = field(default_factory=dict)
+    guesses: Guesses = NO_GUESSES
 
     @property
     def ref(self) -> str:

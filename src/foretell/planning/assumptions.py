@@ -389,7 +389,7 @@ def _find_standalone_sources(
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
     standalone = find(files, origin.url, settings, uses)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
-    base, head = (add_items(empty, content) for content in standalone.inventories)
+    base, head = (add_items(empty, items) for items in standalone.inventories)
     inventories = RevisionInventories(base, head, assumptions=standalone.assumptions)
     return inventories.make_plan_inputs(change.base, change.head, change.changes), standalone
 

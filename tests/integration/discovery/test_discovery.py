@@ -278,7 +278,8 @@ def test_a_chart_of_applications_is_planned_for_each_environment(discover: Disco
     found = discover(files, url="")
     assert list(list_targets(found.head)) == ["apps/prod/apps", "apps/staging/apps"]
     (agent,) = found.head.inventory.agents
-    assert (agent.type, agent.config["assumedAliases"]) == ("manifests", [URL])
+    assert agent.type == "manifests"
+    assert found.head.inventory.resources[0].guesses.assumed_aliases == (URL,)
 
 
 def test_the_charts_of_a_helmfile_are_not_planned_on_their_own(discover: Discover) -> None:
@@ -338,7 +339,9 @@ def test_only_the_base_can_make_another_url_seem_to_be_this_repository(
 ) -> None:
     root = {"root.yaml": application("web", "charts/web", URL.replace("//", f"//me:{CANARY}@"))}
     found = discover({**CHART, **(root if is_in_base else {})}, root, origin)
-    assert found.head.inventory.agents[-1].config.get("assumedAliases", []) == [URL] * is_in_base
+    resources = found.head.inventory.resources
+    aliases = [url for resource in resources for url in resource.guesses.assumed_aliases]
+    assert aliases == [URL] * is_in_base
     paths = [resource.config["path"] for resource in found.head.inventory.resources]
     assert ("charts/web" not in paths) is is_in_base
     assert CANARY.encode() not in pickle.dumps(found)

@@ -23,10 +23,11 @@ def list_stacks(
     enabled = {"overrides": {"agent:terraform": {"plan": {"enabled": True}}}}
     model = DiscoveryModel.model_validate(enabled | settings)
     repository = discover_repository(RepositoryFiles(folders), RepositoryOrigin(), model)
-    resources = repository.describe(revision % len(revisions))["resources"]
-    assert isinstance(resources, list)
+    items = repository.describe(revision % len(revisions))
     lines = []
-    for config in (resource["config"] for resource in resources):
+    for resource in items.content["resources"]:
+        config = resource["config"]
+        guesses = items.guesses[resource["identifier"]]
         workspace = f"@{config['workspace']}" if config["workspace"] else ""
         inputs = (
             *config["files"],
@@ -34,7 +35,7 @@ def list_stacks(
             *config["backendConfig"].values(),
             *(item.partition("=")[2] for item in config["vars"]),
         )
-        words = config["path"], workspace, *inputs, "?" * bool(config["question"])
+        words = config["path"], workspace, *inputs, "?" * bool(guesses.ambiguity)
         lines.append(" ".join(filter(None, words)))
     return sorted(lines)
 

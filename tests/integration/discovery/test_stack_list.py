@@ -6,14 +6,16 @@ from typing import Any
 import pytest
 import yaml
 
+from foretell.cli.app import run
 from foretell.discovery.revisions import RepositoryOrigin, RevisionInventories, discover_repository
 from foretell.discovery.starter import format_starter_inventory
 from foretell.errors import InvalidRequest
-from foretell.inventory.load import LoadedInventory
+from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.model.inventory import Guesses
 from tests.support.discovery import ATLANTIS, BACKEND, GUESSES_WITH_ROLE, SIZE, Discover
-from tests.support.git import write_files
+from tests.support.git import run_git, write_files
 from tests.support.kubernetes.gitops import DEPLOYMENT
 
 LIST = """\
@@ -41,6 +43,12 @@ def read_configs(loaded: LoadedInventory) -> dict[str, Any]:
     return {item.identifier.rpartition("/")[0]: item.config for item in resources}
 
 
+def read_guesses(loaded: LoadedInventory) -> dict[str, Guesses]:
+    """Return the guesses about each resource, by `DEPLOYMENT/ENVIRONMENT`."""
+    resources = loaded.inventory.resources
+    return {item.identifier.rpartition("/")[0]: item.guesses for item in resources}
+
+
 def join_questions(inventories: RevisionInventories) -> str:
     return "\n".join(question.text for question in inventories.questions)
 
@@ -51,7 +59,7 @@ def test_a_list_replaces_the_guesses_and_leaves_kubernetes_discovered(discover: 
     assert configs.keys() == {"gateway/dev", "gateway/prod", "shutter/dev", "fleet/fleet"}
     assert configs["gateway/prod"]["files"] == ["../../environments/prod.tfvars"]
     assert configs["gateway/prod"]["backendConfig"] == {"bucket": "states", "key": "prod/gateway"}
-    assert not configs["gateway/prod"]["questionIfNoState"]
+    assert not read_guesses(discover(FILES).head)["gateway/prod"].ambiguity_if_no_state
     gateway = next(item for item in head.inventory.deployments if item.slug == "gateway")
     assert gateway.plan.enabled
     assert gateway.job_agent_config["env"][0]["from"] == "PROD_ROLE"
@@ -95,8 +103,8 @@ def test_missing_paths_are_warnings(discover: Discover) -> None:
 
 def test_environments_with_one_state_are_a_question(discover: Discover) -> None:
     inventory = LIST.replace("{{ environment.name }}/{{", "{{")
-    configs = read_configs(discover(FILES | {"inventory.yaml": inventory}).head)
-    assert "Where does each of dev, prod have its state?" in configs["gateway/dev"]["question"]
+    guesses = read_guesses(discover(FILES | {"inventory.yaml": inventory}).head)
+    assert "Where does each of dev, prod have its state?" in guesses["gateway/dev"].ambiguity
 
 
 def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover: Discover) -> None:
@@ -121,12 +129,12 @@ def test_a_change_can_add_an_environment_but_no_variable(discover: Discover) -> 
 
 def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> None:
     edits: dict[str, Any] = {"inventory.yaml": LIST.replace("[dev, prod]", "[dev]")}
-    assert read_configs(discover(FILES, edits).head)["gateway/prod"]["questionIfNoState"]
+    assert read_guesses(discover(FILES, edits).head)["gateway/prod"].ambiguity_if_no_state
     edits["environments/prod.tfvars"] = None
     assert "gateway/prod" not in read_configs(discover(FILES, edits).head)
     edits["archive/prod.tfvars"] = SIZE
-    moved = read_configs(discover(FILES, edits).head)["gateway/prod"]
-    assert "Do you still deploy it?" in moved["question"]
+    moved = read_guesses(discover(FILES, edits).head)["gateway/prod"]
+    assert "Do you still deploy it?" in moved.ambiguity
 
 
 def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> None:
@@ -150,8 +158,8 @@ def test_credentials_go_only_to_the_folders_that_the_base_has_in_their_environme
 ) -> None:
     files = {"live/prod/db/main.tf": BACKEND, "tools/main.tf": BACKEND}
     files["inventory.yaml"] = GUESSES_WITH_ROLE
-    configs = read_configs(discover(files, edits).head).values()
-    assert any("the credentials of prod" in item["question"] for item in configs) is is_denied
+    guesses = read_guesses(discover(files, edits).head).values()
+    assert any("the credentials of prod" in item.ambiguity for item in guesses) is is_denied
     assert not discover(files, edits, uses_head_settings=True).newcomers
 
 
@@ -166,7 +174,7 @@ def test_a_glob_of_the_base_gives_credentials_to_a_new_folder(
         "inventory.yaml": f"{LIST}{line}      components/new: [prod]\n",
     }
     inventories = discover(FILES | {"inventory.yaml": LIST + line}, edits)
-    assert bool(read_configs(inventories.head)["new/prod"]["question"]) is is_denied
+    assert bool(read_guesses(inventories.head)["new/prod"].ambiguity) is is_denied
 
 
 def test_a_question_shows_the_line_that_answers_it(discover: Discover) -> None:
@@ -218,3 +226,19 @@ def test_the_list_that_init_writes_has_exactly_the_guessed_stacks(
     )
     assert old
     assert new == old
+
+
+def test_a_generated_inventory_leaves_out_ambiguous_stacks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    shared_state = LIST.replace("{{ environment.name }}/{{", "{{")
+    write_files(tmp_path, FILES | {"inventory.yaml": shared_state})
+    run_git(tmp_path, "init")
+    monkeypatch.chdir(tmp_path)
+
+    assert run(["inventory", "discover", "--output=yaml"]) == 0
+
+    output = capsys.readouterr()
+    generated = parse_inventory({"generated.yaml": output.out})
+    assert read_configs(generated).keys() == {"shutter/dev"}
+    assert "Where does each of dev, prod have its state?" in output.err

@@ -21,6 +21,7 @@ from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, Manifests
 from foretell.kubernetes.gitops.walk import MAX_REMOTE_RELATED_SOURCES
 from foretell.model.context import DispatchContext, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
+from foretell.model.inventory import Guesses
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions
@@ -308,7 +309,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
     },
     Reason.MISSING_SETTING: {
         "changed-source": Commit(
-            ARGO, {ROOT: application(repoURL=OTHER_URL)}, {"assumedAliases": [OTHER_URL]}
+            ARGO, {ROOT: application(repoURL=OTHER_URL)}, {"guesses": Guesses((OTHER_URL,))}
         )
     },
     Reason.HIDDEN_VALUE: {
@@ -367,7 +368,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
     },
     Reason.ASSUMED_SOURCE: {
         "same-paths": Commit(
-            {ROOT: application(repoURL=OTHER_URL)}, SCALED, {"assumedAliases": [OTHER_URL]}
+            {ROOT: application(repoURL=OTHER_URL)}, SCALED, {"guesses": Guesses((OTHER_URL,))}
         )
     },
     Reason.RENDERED_STANDALONE: {

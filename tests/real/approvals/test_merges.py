@@ -482,7 +482,7 @@ def test_an_approval_with_variables_can_be_applied_by_its_hash(shop: Shop) -> No
     "addition",
     [
         "",
-        '    "*": {jobAgentConfig: {question: ""}}\n',
+        '    "*": {jobAgentConfig: {varFiles: []}}\n',
         "  stacks: {paths: {playground/prod: [prod]}}\n",
     ],
 )

@@ -11,6 +11,7 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.model.context import ApplicationResource, Checkout, DispatchContext
 from foretell.model.diagnostic import describe_diagnostics
+from foretell.model.inventory import NO_GUESSES, Guesses
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done
 from foretell.reasons import Reason
@@ -117,13 +118,14 @@ class Planner:
         edits: Files,
         application: str = "",
         applications: tuple[str, ...] = (),
+        guesses: Guesses = NO_GUESSES,
         **config: Any,
     ) -> DispatchContext:
         sides = []
         for content in (files, {**files, **edits}):
             root = mkdtemp(dir=self.folder)
             write_files(Path(root), content)
-            sides.append(make_side(config, checkout=Checkout(root, "")))
+            sides.append(replace(make_side(config, checkout=Checkout(root, "")), guesses=guesses))
         context = make_context("manifests", current=sides[0], proposed=sides[1])
         refs = tuple(ApplicationResource(ResourceId(name), name, name) for name in applications)
         return replace(context, application=application, applications=refs)

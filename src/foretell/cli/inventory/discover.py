@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree
-from foretell.discovery.inventory import is_enabled
+from foretell.discovery.inventory import is_enabled, list_stack_questions
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
 from foretell.discovery.target import DiscoveredTarget
@@ -62,11 +62,7 @@ def discover(
     settings = load_inventory([root / path]).discovery if has_inventory else DiscoveryModel()
     repository = asyncio.run(discover_work_tree(root, settings))
     if output is DiscoveryOutput.YAML:
-        # An inventory lists its stacks, so they're no longer guesses.
-        targets = [
-            replace(x, variant=replace(x.variant, is_guess=False)) for x in repository.targets
-        ]
-        typer.echo(dump(replace(repository, targets=targets).describe(revision=0)), nl=False)
+        _print_inventory(repository)
         return
     for warning in repository.list_warnings():
         typer.echo(escape_invisible(warning), err=True)
@@ -84,6 +80,29 @@ def discover(
         typer.echo(_STACKS_HEADER)
         for line in lines:
             typer.echo(escape_invisible(f"    {line}"))
+
+
+def _print_inventory(repository: DiscoveredRepository) -> None:
+    """Print the targets as an inventory, and warn about the guesses that it can't express."""
+    settings = repository.settings
+    targets = []
+    for target in repository.targets:
+        # A listed stack counts as confirmed, so an ambiguous one must not be listed.
+        ambiguity = next(list_stack_questions(target, settings), None)
+        if ambiguity and is_enabled(target, settings):
+            _warn(f"{target.identifier} is left out. {ambiguity}")
+        else:
+            targets.append(target)
+
+    for url in repository.found.aliases.assumed:
+        _warn(f"{url} seems to be this repository. If so, add it to `repoAliases`")
+
+    items = replace(repository, targets=targets).describe(revision=0)
+    typer.echo(dump(items.content), nl=False)
+
+
+def _warn(message: str) -> None:
+    typer.echo(escape_invisible(f"warning: {message}"), err=True)
 
 
 def _make_row(target: DiscoveredTarget, repository: DiscoveredRepository) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ as a reference to an agent that doesn't exist.
 from foretell.inventory.load.agent_checks import InstalledAgents, SupportsConfigCheck
 from foretell.inventory.load.check import DeploymentTargets, make_policy_scope, matches_any_target
 from foretell.inventory.load.read import (
+    DiscoveredItems,
     LoadedInventory,
     add_items,
     find_inventory_files,
@@ -19,6 +20,7 @@ from foretell.inventory.load.read import (
 
 __all__ = [
     "DeploymentTargets",
+    "DiscoveredItems",
     "InstalledAgents",
     "LoadedInventory",
     "SupportsConfigCheck",

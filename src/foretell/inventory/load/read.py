@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from pydantic import ValidationError
 
@@ -31,7 +32,7 @@ from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleF
 from foretell.inventory.load.schema import OLD_STACK_PATHS_KEY, DiscoveryModel, InventoryModel
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.approvers import ApproverRule
-from foretell.model.inventory import COMPARE_ALL, CompareSettings, Inventory
+from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
 from foretell.text.nested import get_map
 
@@ -78,15 +79,32 @@ class LoadedInventory:
         return DiscoveryModel.model_validate(self.discovery_settings)
 
 
-def add_items(loaded: LoadedInventory, content: Mapping[str, object]) -> LoadedInventory:
-    """Return `loaded` with the deployments, environments, resources and job agents of `content`.
+@dataclass(frozen=True, slots=True)
+class DiscoveredItems:
+    """The deployments, environments, resources and job agents that discovery has generated.
 
-    `content` is a generated inventory file. Its selectors and templates aren't checked.
+    Attributes:
+        content: The items, in the format of an inventory file.
+        guesses: The guesses about each resource, by identifier.
     """
+
+    content: Mapping[str, Any]
+    guesses: Mapping[str, Guesses]
+
+
+def add_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventory:
+    """Return `loaded` with the discovered items. Their selectors and templates aren't checked."""
     parsed = ParsedInventory(loaded.compare)
-    parsed.add(SourceFile("discovery", content, ""), InventoryModel.model_validate(content))
+    model = InventoryModel.model_validate(items.content)
+    parsed.add(SourceFile("discovery", items.content, ""), model)
     inventory = build_inventory(loaded.workspace, parsed, FilesInMemory({}))
-    return replace(loaded, inventory=replace(inventory, policies=loaded.inventory.policies))
+
+    resources = tuple(
+        replace(resource, guesses=items.guesses[resource.identifier])
+        for resource in inventory.resources
+    )
+    inventory = replace(inventory, resources=resources, policies=loaded.inventory.policies)
+    return replace(loaded, inventory=inventory)
 
 
 def load_inventory(

@@ -142,7 +142,7 @@ class SourceAgent(KubernetesAgent[C]):
             compares_revisions=bool(context.revisions),
             has_mandatory_rules=context.has_mandatory_rules,
             knows_clusters=last_context.clusters is not None,
-            assumed_aliases=last_context.config.assumed_aliases,
+            assumed_aliases=context.side.guesses.assumed_aliases,
             assumes_sources=context.assumes_sources,
         )
         diagnostics = _find_source_diagnostics(change, sides)
@@ -248,6 +248,10 @@ class SourceAgent(KubernetesAgent[C]):
             )
             notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
         links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
+
+        # An assumed alias is followed like a confirmed one. A diagnostic reports the assumption.
+        aliases = [*config.repo_aliases, *side.raw.guesses.assumed_aliases]
+        config = config.model_copy(update={"repo_aliases": aliases})
         render_context = self.make_context(checkout, config, context)
         # Files are for links, and to prove that a render problem is untouched. The walk narrows
         # this down.

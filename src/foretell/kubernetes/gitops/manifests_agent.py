@@ -34,7 +34,7 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
             *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
             *("helm", "images", "kubeVersion", "kustomization", "namespace"),
             *("path", "repoAliases", "revision", "substitute", "timeout"),
-            *("clusters", "clusterSecrets", "plugins", "assumedAliases"),
+            *("clusters", "clusterSecrets", "plugins"),
         }
     )
     subject = "the path"

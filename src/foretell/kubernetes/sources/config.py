@@ -82,8 +82,6 @@ class FolderConfig(BaseModel):
     """Whether each Application and Flux Kustomization gets its own row."""
     repo_aliases: list[UrlOrPathText] = []
     """Other URLs of this repository, or `GitRepository/NAME` for a source that isn't in git."""
-    assumed_aliases: list[UrlOrPathText] = []
-    """Discovery sets this to the URLs that only seem to be this repository. A plan says so."""
     branch: Revision | None = None
     """The branch that you merge into."""
     allowed_sources: list[UrlOrPathText] = []
@@ -127,7 +125,7 @@ def make_config_reader(
             *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
             *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
             *("helm.releaseName", "helm.valuesFiles", "clusters", "clusterSecrets", "plugins"),
-            *("libs", "environment", "assumedAliases"),
+            *("libs", "environment"),
         ),
-        connection_keys=("repoURL", "revision", "allowedSources", "repoAliases", "assumedAliases"),
+        connection_keys=("repoURL", "revision", "allowedSources", "repoAliases"),
     )

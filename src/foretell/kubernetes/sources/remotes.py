@@ -181,7 +181,7 @@ def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
 
 def list_planned_urls(config: FolderConfig) -> list[str]:
     """Return the known and the assumed URLs of the planned repository."""
-    return list(filter(None, (config.repo_url, *config.repo_aliases, *config.assumed_aliases)))
+    return list(filter(None, (config.repo_url, *config.repo_aliases)))
 
 
 def _is_other_repository(location: GitPath, config: FolderConfig, root: Path) -> bool:

@@ -19,8 +19,9 @@ from foretell.model.result import Done, Invocation, KindResult, Pending, Status
 from foretell.model.rollup import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
-from foretell.server.store.codec import decode, dump
+from foretell.server.store.codec import dump
 from foretell.server.store.rows import (
+    decode_context,
     decode_invocation,
     decode_invocation_with_results,
     decode_result,
@@ -190,7 +191,7 @@ class Invocations(Session):
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
         context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
-        return decode(DispatchContext, context) if context else None
+        return decode_context(context) if context else None
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
         rows = await self.fetch_rows("invocation_results", {"invocation_id": invocation_id})

@@ -7,8 +7,9 @@ from operator import itemgetter
 from typing import Any
 
 from foretell.engine.store.rows import Token
-from foretell.model.context import AgentRef, DispatchContext
+from foretell.model.context import AgentRef, DispatchContext, Side
 from foretell.model.finding import Finding
+from foretell.model.inventory import Guesses
 from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus
 from foretell.model.result import (
     Evidence,
@@ -26,6 +27,8 @@ from foretell.model.verdict import Verdict
 from foretell.server.store.codec import decode, decode_all, load
 from foretell.server.store.session import Row
 from foretell.text.diff.fields import FieldChange
+
+_OLD_GUESS_KEYS = ("assumedAliases", "question", "questionIfNoState")
 
 
 def select_columns(row: Row, prefix: str) -> Row:
@@ -61,13 +64,37 @@ def _decode_reason(text: str | None) -> PlanReason | None:
     return None if text is None else PlanReason(text)
 
 
+def decode_context(text: bytes | str) -> DispatchContext:
+    """Decode the input of an invocation, which an earlier version may have queued."""
+    context = decode(DispatchContext, text)
+    return replace(
+        context, current=_upgrade_side(context.current), proposed=_upgrade_side(context.proposed)
+    )
+
+
+def _upgrade_side(side: Side | None) -> Side | None:
+    """Convert the config keys in which discovery used to pass its guesses. Agents reject them."""
+    if side is None or side.agent_config.keys().isdisjoint(_OLD_GUESS_KEYS):
+        return side
+
+    # For Terraform, the agent's config had templates that copied these from the resource.
+    resource_config = side.resource.get("config", {})
+    guesses = Guesses(
+        assumed_aliases=tuple(side.agent_config.get("assumedAliases", ())),
+        ambiguity=resource_config.get("question", ""),
+        ambiguity_if_no_state=resource_config.get("questionIfNoState", ""),
+    )
+    config = {key: value for key, value in side.agent_config.items() if key not in _OLD_GUESS_KEYS}
+    return replace(side, agent_config=config, guesses=guesses)
+
+
 def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
     """Decode a row that has the `invocation_columns`."""
     return Invocation(
         id=row["id"],
         plan_id=row["plan_id"],
         target_id=row["target_id"],
-        context=decode(DispatchContext, row["context"]),
+        context=decode_context(row["context"]),
         timeout=row["timeout_after"],
         status=Status(row["status"]),
         state=None if row["agent_state"] is None else load(row["agent_state"]),

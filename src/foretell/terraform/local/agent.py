@@ -86,7 +86,7 @@ class TerraformAgent(Agent):
     detects_drift = True
     config_reader = CONFIG
     code_keys = frozenset(
-        {"repository.path", "workspace", "varFiles", "dependsOn", "question", "questionIfNoState"}
+        {"repository.path", "workspace", "varFiles", "dependsOn"}
         | {"backendConfig", "backendConfig.*", "backendFiles", "vars", "vars.*"}
     )
 

@@ -129,10 +129,6 @@ class TerraformConfig(BaseModel):
     """Values for `-var`, which aren't secrets: a map, or a list such as `[size=3]`."""
     depends_on: list[OneLine] = []
     """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
-    question: str = ""
-    """What discovery can't tell about this stack. Until that's resolved, the result is Unknown."""
-    question_if_no_state: str = ""
-    """Discovery sets this for a guessed stack. If it has no state, the result is Unknown."""
     env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []
     """The environment variables that Terraform gets, such as credentials: names, or entries."""
     plan_key: PlanKey | None = Field(default=None, repr=False)

@@ -28,8 +28,8 @@ async def run_preflight_checks(
     context: DispatchContext, config: TerraformConfig, stack: Stack, tools: AgentTools
 ) -> tuple[str, ...]:
     """Return the reasons why the result of a stack is unknown without planning it."""
-    if config.question:
-        return (config.question,)
+    if ambiguity := context.side.guesses.ambiguity:
+        return (ambiguity,)
     if problem := _find_job_options(config, tools.secrets):
         return (problem,)
     ignored: Sequence[str] = ()

@@ -1,6 +1,7 @@
 """Renaming a field of a stored dataclass doesn't change the database's JSON."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.rows import ObservedTarget, RepositoryRecord, UserIdentity
 from foretell.model.context import Deployed, DispatchContext
 from foretell.model.finding import Finding
-from foretell.model.inventory import Inventory
+from foretell.model.inventory import Guesses, Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Evidence, PolicySides, ResourceChange
 from foretell.model.summary import PlannedCommit, PushChanges
@@ -18,7 +19,9 @@ from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.pull_requests import _StoredEvent
+from foretell.server.store.rows import decode_context
 from foretell.server.store.stored_names import STORED_KEYS, STORED_REASONS
+from foretell.testing.agents import make_context, make_side
 
 STORED_TYPES = {
     "context": DispatchContext,
@@ -75,3 +78,21 @@ def test_stored_names_never_change() -> None:
 @pytest.mark.parametrize("reason", Reason)
 def test_each_reason_survives_a_round_trip(reason: Reason) -> None:
     assert decode(Reason, dump(reason)) is reason
+
+
+@pytest.mark.parametrize(
+    ("old_keys", "resource_config", "guesses"),
+    [
+        ({"assumedAliases": ["https://a.test/b"]}, {}, Guesses(("https://a.test/b",))),
+        ({"question": "{{ resource.config.question }}"}, {"question": "?"}, Guesses(ambiguity="?")),
+    ],
+)
+def test_a_queued_job_keeps_the_guesses_in_its_config(
+    old_keys: dict[str, object], resource_config: dict[str, str], guesses: Guesses
+) -> None:
+    side = replace(make_side({"path": "web", **old_keys}), resource={"config": resource_config})
+
+    context = decode_context(dump(make_context("manifests", current=side, proposed=side)))
+
+    expected = replace(side, agent_config={"path": "web"}, guesses=guesses)
+    assert context.current == context.proposed == expected
