@@ -79,7 +79,7 @@ class MergedTarget:
     """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
 
     `rank` is the position of its environment, if it has one. With `problems`, it's refused.
-    `question_if_no_state` is that of `TargetStack`.
+    `ambiguity_if_no_state` is that of `TargetStack`.
     """
 
     context: DispatchContext
@@ -87,7 +87,7 @@ class MergedTarget:
     identity: StackIdentity
     rank: int | None = None
     problems: Sequence[str] = ()
-    question_if_no_state: str = ""
+    ambiguity_if_no_state: str = ""
 
     @property
     def is_removed(self) -> bool:
@@ -157,7 +157,7 @@ class MergedRepository:
                 identity=StackIdentity(environment, interface.address, interface.backend_settings),
                 rank=rank_environment(inventory, environment),
                 problems=stack.problems,
-                question_if_no_state=stack.question_if_no_state,
+                ambiguity_if_no_state=stack.ambiguity_if_no_state,
             )
             for node in upstreams:
                 readers[names[node.name]].append(name)
@@ -278,7 +278,7 @@ class StackApplier:
                 permit,
                 stack.backend_config,
                 config.workspace,
-                target.question_if_no_state,
+                target.ambiguity_if_no_state,
                 await runner.changes_encryption(context, stack),
             ),
             terragrunt=programs.terragrunt if programs else None,

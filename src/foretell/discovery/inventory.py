@@ -83,7 +83,7 @@ def _collect_guesses(
     match target.tool:
         case Tool.TERRAFORM:
             return Guesses(
-                ambiguity=next(list_stack_questions(target, settings), ""),
+                ambiguity=next(list_stack_ambiguities(target, settings), ""),
                 ambiguity_if_no_state=_ask_if_stack_exists(target, settings),
             )
         case Tool.HELM:
@@ -115,14 +115,14 @@ def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
     return fnmatchcase(target.deployment, pattern) or pattern == f"agent:{target.tool}"
 
 
-def list_stack_questions(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
+def list_stack_ambiguities(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
     """Yield the reasons not to plan a Terraform target, each with what to do about it."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
     folder = target.path or "the top folder"
-    for entry in target.variant.questions:
-        if config.keys().isdisjoint(entry.keys):
+    for ambiguity in target.variant.ambiguities:
+        if config.keys().isdisjoint(ambiguity.keys):
             suggestion = _explain_how_to_resolve(target, settings)
-            yield f"Foretell can't tell how to plan {folder}. {entry.question} {suggestion}"
+            yield f"Foretell can't tell how to plan {folder}. {ambiguity.text} {suggestion}"
     if is_denied_credentials(target, settings):
         yield (
             f"{folder} would get the credentials of {target.environment}, but the target branch "

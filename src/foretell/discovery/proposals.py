@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from foretell.discovery.questions import Question
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.suggestions import select_inline_values
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
@@ -35,7 +35,7 @@ class LineProposer:
         build: Callable[[str], Iterable[DiscoveredTarget]],
     ) -> None:
         self._files, self._build = files, build
-        self.questions: list[Question] = []
+        self.ambiguities: list[Ambiguity] = []
         self.from_workflows: set[str] = set()
         by_path = defaultdict(list)
         for target in targets:
@@ -74,7 +74,7 @@ class LineProposer:
                 "seems to, but this plan doesn't have those values."
             )
             paths = (chart.path or "templates", *missed)
-            self.questions.append(Question(text, paths, source=chart.path))
+            self.ambiguities.append(Ambiguity(text, paths, source=chart.path))
         others = (guess for guess in guesses if not passed_files.issuperset(guess.files))
         return [*others, *releases.values()]
 

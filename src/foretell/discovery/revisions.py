@@ -15,17 +15,17 @@ from pathlib import Path
 from typing import Any
 
 from foretell.discovery.aliases import parse_url
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory import (
     DEPLOYMENT_KEY,
     describe_targets,
     has_only_defaults,
     is_denied_credentials,
     is_enabled,
-    list_stack_questions,
+    list_stack_ambiguities,
     matches_override,
     read_enabled,
 )
-from foretell.discovery.questions import Question
 from foretell.discovery.standalone import describe_assumption
 from foretell.discovery.suggestions import Suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -119,7 +119,7 @@ class RepositoryOrigin:
 class RevisionInventories:
     """The inventories to compare.
 
-    `questions` are the guesses that matter to this change. `notes` say which inventory was used,
+    `ambiguities` are the guesses that matter to this change. `notes` say which inventory was used,
     and what seems wrong with it. `assumptions` has an entry for each resource that lacks a deployer
     or values, by identifier.
     `newcomers` are the identifiers of the stacks that get no credentials of their
@@ -128,7 +128,7 @@ class RevisionInventories:
 
     base: LoadedInventory
     head: LoadedInventory
-    questions: tuple[Question, ...] = ()
+    ambiguities: tuple[Ambiguity, ...] = ()
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
@@ -268,7 +268,7 @@ def pair_listed_inventories(
 def add_discovered(
     inventories: RevisionInventories, files: RepositoryFiles, repository: "DiscoveredRepository"
 ) -> RevisionInventories:
-    """Add the discovered items, and the questions about paths that have changed."""
+    """Add the discovered items, and the ambiguities about paths that have changed."""
     base = add_items(inventories.base, repository.describe(revision=0))
     head = add_items(inventories.head, repository.describe(revision=1))
     warnings = (
@@ -277,7 +277,9 @@ def add_discovered(
         if not matches_any_target(policy, split_by_deployment(head).values())
     )
     has_changed = cache(files.has_changed)  # many stacks call the same modules
-    questions = (item for item in repository.list_questions() if any(map(has_changed, item.paths)))
+    ambiguities = (
+        item for item in repository.list_ambiguities() if any(map(has_changed, item.paths))
+    )
     notes = (*inventories.notes, *warnings, *repository.list_warnings())
     assumptions, proposals = {}, {}
     for target in repository.targets:
@@ -297,7 +299,7 @@ def add_discovered(
     return RevisionInventories(
         base,
         head,
-        questions=tuple(questions),
+        ambiguities=tuple(ambiguities),
         notes=notes,
         assumptions=assumptions,
         newcomers=newcomers,
@@ -372,17 +374,17 @@ class DiscoveredRepository:
             )
         return list(dict.fromkeys(problems))
 
-    def list_questions(self) -> list[Question]:
+    def list_ambiguities(self) -> list[Ambiguity]:
         """Return all that a person should confirm."""
         stacks = [target for target in self.targets if target.tool is Tool.TERRAFORM]
         return [
-            *self.found.questions,
+            *self.found.ambiguities,
             *self._ask_whether_to_plan(stacks),
-            *self.stacks.list_questions(),
+            *self.stacks.list_ambiguities(),
             *self._ask_how_to_plan(stacks),
         ]
 
-    def _ask_whether_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Question]:
+    def _ask_whether_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Ambiguity]:
         undecided = [target for target in stacks if read_enabled(target, self.settings) is None]
         if not undecided:
             return
@@ -391,20 +393,20 @@ class DiscoveredRepository:
         else:
             advice = "list your stacks in the inventory. `foretell init` proposes the list"
         text = "Do you want to plan Terraform? A plan runs code with your credentials."
-        yield Question(
+        yield Ambiguity(
             f"{text} To turn it on, {advice}.",
             self._list_inputs(undecided),
             self._propose_stacks(()),
         )
 
-    def _ask_how_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Question]:
+    def _ask_how_to_plan(self, stacks: Sequence[DiscoveredTarget]) -> Iterator[Ambiguity]:
         targets_by_text = defaultdict(list)
         for target in stacks:
             if is_enabled(target, self.settings):
-                for text in list_stack_questions(target, self.settings):
+                for text in list_stack_ambiguities(target, self.settings):
                     targets_by_text[text].append(target)
         for text, targets in targets_by_text.items():
-            yield Question(text, self._list_inputs(targets), self._propose_stacks(targets))
+            yield Ambiguity(text, self._list_inputs(targets), self._propose_stacks(targets))
 
     def _propose_stacks(self, asked: Sequence[DiscoveredTarget]) -> Suggestion:
         """Return the whole list of stacks, or if there is one, the lines of the `asked` ones."""

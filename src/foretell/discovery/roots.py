@@ -8,18 +8,18 @@ import posixpath
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from foretell.discovery.ambiguities import Ambiguity, ask_if_deployed
 from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import is_shared, read_names
 from foretell.discovery.overlays import has_base, is_base_of_other_environment, is_included_overlay
-from foretell.discovery.questions import Question, ask_if_deployed
 from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
 class Roots:
-    """The roots of a repository, and questions about the candidates that aren't planned.
+    """The roots of a repository, and ambiguities about the candidates that aren't planned.
 
     `deployed` are the paths that Flux, Argo CD and helmfile objects refer to.
     """
@@ -31,7 +31,7 @@ class Roots:
         self.paths: list[str] = []
         self.deployed: set[str] = set()
         self.included = layout.find_included_paths()
-        self.questions: list[Question] = []
+        self.ambiguities: list[Ambiguity] = []
         self._deployers: list[tuple[str, Reach]] = []
         self._flux_folders: set[str] = set()
         self._clusters = graph.find_flux_clusters()
@@ -80,13 +80,13 @@ class Roots:
         if self._is_always_deployed(path):
             self._add_deployer(path, reach)
         elif self._only_installs_roots(path, reach):
-            self.questions.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
+            self.ambiguities.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
         elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_folders):
             self._add_deployer(path, reach)
-            self.questions.append(ask_if_deployed(path, "no Flux object refers to it"))
+            self.ambiguities.append(ask_if_deployed(path, "no Flux object refers to it"))
         elif self._lacks_values(path):
             self._add_deployer(path, reach)
-            self.questions.append(ask_if_deployed(path, "its values aren't in the repository"))
+            self.ambiguities.append(ask_if_deployed(path, "its values aren't in the repository"))
         else:
             self._add_root(path, reach)
 
@@ -166,9 +166,9 @@ class Roots:
                 self.paths.append(path)
             elif is_within(path, managed_folders):
                 reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
-                self.questions.append(ask_if_deployed(path, reason))
+                self.ambiguities.append(ask_if_deployed(path, reason))
             elif path in overlays and _is_unused_base(self._layout, path, overlays):
-                self.questions.append(ask_if_deployed(path, "it looks like an unused base"))
+                self.ambiguities.append(ask_if_deployed(path, "it looks like an unused base"))
             else:
                 self.paths.append(path)
 

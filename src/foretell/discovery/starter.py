@@ -24,7 +24,7 @@ _MAX_GUESSES = 30
 
 
 def format_starter_inventory(repository: DiscoveredRepository, schema_file: str) -> str:
-    """Return the text of `inventory.yaml`. Guesses are comments, so they remain questions."""
+    """Return the text of `inventory.yaml`. Guesses are comments, so they remain unconfirmed."""
     lines = []
     if branch := repository.settings.branch:
         lines += format_suggestion({"branch": branch})
@@ -46,8 +46,8 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     """Return the lines that CI runs, and as comments the guesses, the uncertain ones first."""
     found = repository.found
     guesses: dict[str, Any] = {}
-    for question in found.questions:
-        guesses[question.source or ""] = question.suggestion
+    for ambiguity in found.ambiguities:
+        guesses[ambiguity.source or ""] = ambiguity.suggestion
     for target in sorted(repository.targets, key=lambda target: not target.lacks_deployer):
         if target.tool is not Tool.TERRAFORM:
             guesses[target.path] = declare_path(target.path, found.proposals[target.path])

@@ -15,6 +15,7 @@ from itertools import filterfalse
 from typing import Any
 
 from foretell.discovery.aliases import RepositoryAliases
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
@@ -29,7 +30,6 @@ from foretell.discovery.names import (
 )
 from foretell.discovery.overlays import is_base_of_other_environment, read_overlay_names
 from foretell.discovery.proposals import LineProposer
-from foretell.discovery.questions import Question
 from foretell.discovery.roots import Roots, list_installable_charts
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -52,13 +52,13 @@ from foretell.text.yaml.reading import load_documents
 class Discovery:
     """The targets of all revisions, and what a person may want to correct.
 
-    `proposals` has a line of `discovery.apps` for the path of each target and question.
+    `proposals` has a line of `discovery.apps` for the path of each target and ambiguity.
     `from_workflows` are the paths whose line says what CI runs.
     """
 
     targets: Sequence[DiscoveredTarget]
     aliases: RepositoryAliases
-    questions: Sequence[Question]
+    ambiguities: Sequence[Ambiguity]
     stacks: RepositoryStackFinder
     apps: AppList
     proposals: Mapping[str, Any]
@@ -105,27 +105,27 @@ def discover(
     targets = _name_targets(_share_cluster_secrets(targets, graph.layout, graph), name)
     targets = _mark_ownerless(targets, graph, settings)
 
-    questions = []
+    ambiguities = []
     removed = _ask_about_removed(targets, files)
-    for question in (*roots.questions, *builder.questions, *removed, *proposer.questions):
-        source, path = question.source or "", question.paths[0]
+    for ambiguity in (*roots.ambiguities, *builder.ambiguities, *removed, *proposer.ambiguities):
+        source, path = ambiguity.source or "", ambiguity.paths[0]
         is_resolved = builder.apps.is_listed(source) or builder.apps.is_undeployed(path)
         if not (is_resolved or matches_any(path, [*settings.include, *settings.exclude])):
-            questions.append(
-                replace(question, suggestion=declare_path(source, proposer.propose(source)))
+            ambiguities.append(
+                replace(ambiguity, suggestion=declare_path(source, proposer.propose(source)))
             )
     return Discovery(
-        targets, aliases, questions, stacks, builder.apps, proposer.lines, proposer.from_workflows
+        targets, aliases, ambiguities, stacks, builder.apps, proposer.lines, proposer.from_workflows
     )
 
 
 class _TargetBuilder:
-    """Builds the targets of each kind of root, and collects the questions about them."""
+    """Builds the targets of each kind of root, and collects the ambiguities about them."""
 
     def __init__(self, graph: SourceGraph, deployed: set[str], settings: DiscoveryModel) -> None:
         self._layout, self._graph, self._settings = graph.layout, graph, settings
         self._files, self._deployed = graph.layout.files, deployed
-        self.questions: list[Question] = []
+        self.ambiguities: list[Ambiguity] = []
 
     @cached_property
     def apps(self) -> AppList:
@@ -342,7 +342,7 @@ class _TargetBuilder:
             and (file.startswith(f"{path}/") or not is_within(file, self._deployed))
         ]
         split = EnvironmentFiles(self._files, path, candidates)
-        self.questions += split.questions
+        self.ambiguities += split.ambiguities
         environments = [
             split.list_files(self._files.revisions[target.revision]) for target in targets
         ]
@@ -504,7 +504,7 @@ def _mark_ownerless(
 
 def _ask_about_removed(
     targets: Sequence[DiscoveredTarget], files: RepositoryFiles
-) -> Iterator[Question]:
+) -> Iterator[Ambiguity]:
     """Ask about each root that the last revision removes: maybe nobody has ever deployed it."""
     last = len(files.revisions) - 1
     kept = {target.names for target in targets if target.revision == last}
@@ -516,7 +516,7 @@ def _ask_about_removed(
     }
     for path in sorted(paths):
         if last not in files.list_revisions(path):
-            yield Question(
+            yield Ambiguity(
                 f"Was {path} deployed? The guess is yes, so its objects show as deleted. If it "
                 "wasn't, removing it deletes nothing.",
                 (path,),

@@ -5,6 +5,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -14,7 +15,6 @@ from foretell.discovery.names import (
     read_chart_name,
     read_values_environment,
 )
-from foretell.discovery.questions import Question
 from foretell.discovery.references import find_words
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.text.paths import list_parents
@@ -89,10 +89,10 @@ class EnvironmentFiles:
         counts = Counter(patterns.values())
         ranked = sorted(names, key=lambda file: (-counts[patterns[file]], "values" not in file))
         self._names = {file: names[file] for file in ranked}
-        self.questions: list[Question] = []
+        self.ambiguities: list[Ambiguity] = []
         self._layers = [file for file in ranked if self._is_layer(file)]
         self._layers.sort(key=lambda file: (not is_shared(names[file]), names[file]))
-        self.questions += self._ask_about_other_files()
+        self.ambiguities += self._ask_about_other_files()
 
     def _read_name(self, file: str) -> str:
         name = read_values_environment(file.removeprefix(f"{self._owner}/"))
@@ -111,7 +111,7 @@ class EnvironmentFiles:
             f"Do other environments of {self._owner or 'the chart'}, such as {others[0]}, also "
             f"load {file}? The guess is {'yes' if guess else 'no'}."
         )
-        self.questions.append(Question(text, (file,), source=self._owner))
+        self.ambiguities.append(Ambiguity(text, (file,), source=self._owner))
         return guess
 
     def _names_itself_like_the_others(self, file: str) -> bool:
@@ -121,7 +121,7 @@ class EnvironmentFiles:
             self._names[path] in find_words(self._files.read(path)) for path in (file, *others[:2])
         )
 
-    def _ask_about_other_files(self) -> Iterator[Question]:
+    def _ask_about_other_files(self) -> Iterator[Ambiguity]:
         used = {
             file
             for revision in self._files.revisions
@@ -132,10 +132,10 @@ class EnvironmentFiles:
         for file in self._candidates:
             if file not in used:
                 text = f"Do you deploy {owner} with {file}? The guess is no."
-                yield Question(text, (file,), source=self._owner)
+                yield Ambiguity(text, (file,), source=self._owner)
             elif not self._is_clearly_related(file):
                 text = f"Does {file} have values for {owner}? The guess is yes."
-                yield Question(text, (file,), source=self._owner)
+                yield Ambiguity(text, (file,), source=self._owner)
 
     def _is_clearly_related(self, file: str) -> bool:
         is_inside = file.startswith(f"{self._owner}/")

@@ -47,7 +47,7 @@ async def load_head_report(
         plan.request.tag,
         tuple(sorted((item for _, item in members), key=lambda item: item.deployment_slug)),
         tuple(file for commit in commits for file in commit.files),
-        tuple(text for commit in commits for text in commit.questions),
+        tuple(text for commit in commits for text in commit.ambiguities),
         plan.request.github,
         tuple(text for commit in commits for text in commit.inventory_changes),
         suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),

@@ -97,7 +97,7 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
     record = replace(
         first_round.record,
         deployments={item.deployment_slug: item.deployment_name for item in report.plans},
-        questions=report.questions,
+        ambiguities=report.ambiguities,
         suggestions=report.suggestions,
         inventory_changes=report.inventory_changes,
         files=report.files,

@@ -73,7 +73,7 @@ def _make_repository_report(report: PlanReport, record: RepositoryRecord) -> Com
         tag=report.tag,
         plans=tuple(split_by_deployment(report, record)),
         files=record.files,
-        questions=record.questions,
+        ambiguities=record.ambiguities,
         github=report.github,
         inventory_changes=record.inventory_changes,
         suggestions=record.suggestions,

@@ -90,7 +90,7 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class InventorySuggestions:
-    """The YAML that resolves a report's diagnostics and questions, for the inventory at `path`.
+    """The YAML that resolves a report's diagnostics and ambiguities, for the inventory at `path`.
 
     Unless it `is_needed`, it only ends notes.
     """
@@ -104,15 +104,15 @@ class InventorySuggestions:
 class CommitReport:
     """Everything that a commit changes, as every output shows it.
 
-    `files` is empty if the changed files are unknown. `questions` are the guesses of discovery that
-    a person should confirm. `github` is set if the report is for a pull request.
+    `files` is empty if the changed files are unknown. `ambiguities` are the guesses of discovery
+    that a person should confirm. `github` is set if the report is for a pull request.
     `inventory_changes` describe what a pull request changes in the inventory and its rules.
     """
 
     tag: str
     plans: tuple[PlanReport, ...]
     files: tuple[ChangedFile, ...] = ()
-    questions: tuple[str, ...] = ()
+    ambiguities: tuple[str, ...] = ()
     github: CommitRef | None = None
     inventory_changes: tuple[str, ...] = ()
     base: str = field(default="", compare=False)

@@ -303,7 +303,7 @@ class FallbackRenderer:
         self, tried: Sequence[TargetRollup], standalone: StandaloneSources
     ) -> Iterator[str]:
         """Yield the lines of the sources that read a file that isn't covered, or else its own."""
-        asked = {path for question in self.change.questions for path in question.paths}
+        asked = {path for ambiguity in self.change.ambiguities for path in ambiguity.paths}
         unread = []
         for file in self.files:
             if not (file.is_unread and file.coverage is Coverage.NOT_COVERED):

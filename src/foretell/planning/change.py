@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.discovery.questions import Question
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
@@ -29,7 +29,7 @@ class PlannedChange:
     """What to plan for the `changes` between `base` and `head`, and how to evaluate it.
 
     `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
-    the base's settings. `inventory_changes` are those of `CommitReport`. `questions`,
+    the base's settings. `inventory_changes` are those of `CommitReport`. `ambiguities`,
     `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
     If a pull request changes the policies, `head_policies` has those that apply after its merge.
     `approvers` has a pull request's approver rules from both revisions.
@@ -42,7 +42,7 @@ class PlannedChange:
     workspace: str
     all_inputs: Sequence[PlanInputs]
     policies: Sequence[Policy]
-    questions: Sequence[Question]
+    ambiguities: Sequence[Ambiguity]
     origin: RepositoryOrigin
     discovery: Mapping[str, Any]
     compare: CompareSettings
@@ -90,8 +90,8 @@ class PlannedChange:
         """Return the inputs of one of its deployments."""
         return next(inputs for inputs in self.all_inputs if inputs.deployment.slug == slug)
 
-    def list_open_questions(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
-        """Return the questions, except those that the result of a target asks too."""
+    def list_open_ambiguities(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
+        """Return the ambiguities, except those that a target's result already reports."""
         assumed_paths, asked = set[tuple[str, ...]](), set[str]()
         for report in reports:
             for rollup in report.targets:
@@ -99,9 +99,9 @@ class PlannedChange:
                 if rollup.assumptions:
                     assumed_paths.add((rollup.target.resource_name,))
         texts = []
-        for question in self.questions:
-            if question.paths not in assumed_paths and question.text not in asked:
-                texts.append(question.text)
+        for ambiguity in self.ambiguities:
+            if ambiguity.paths not in assumed_paths and ambiguity.text not in asked:
+                texts.append(ambiguity.text)
         return tuple(texts)
 
     def compute_coverage(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:

@@ -71,7 +71,7 @@ async def conclude_commit(
         planner.request.tag,
         _omit_emptied_deployments(reports, first_round),
         files,
-        change.list_open_questions(reports),
+        change.list_open_ambiguities(reports),
         inventory_changes=change.inventory_changes,
         is_whole=is_whole,
         approvals={

@@ -115,7 +115,7 @@ async def read_local_change(
         workspace=inventories.head.workspace,
         all_inputs=inventories.make_plan_inputs(base.checkout, head.checkout, changes),
         policies=inventories.merge_policies(),
-        questions=inventories.questions,
+        ambiguities=inventories.ambiguities,
         origin=origin,
         discovery=discovery.model_dump(
             mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True

@@ -119,7 +119,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         all_inputs=all_inputs,
         policies=current.inventory.policies,
         head_policies=proposed.inventory.policies if changes_policies else (),
-        questions=configs.planned.questions,
+        ambiguities=configs.planned.ambiguities,
         origin=files.origin,
         discovery=current.discovery.model_dump(
             mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from foretell.discovery.questions import Question
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -85,8 +85,8 @@ class PullRequestSteps:
         # A server evaluates the workspace's rules, and never those of a repository.
         policies = workspace.inventory.policies
         unused = {policy.name for policy in change.policies} - {policy.name for policy in policies}
-        questions = [*change.questions, *map(_ask_about_policy, sorted(unused))]
-        change = replace(change, policies=policies, questions=questions)
+        ambiguities = [*change.ambiguities, *map(_ask_about_policy, sorted(unused))]
+        change = replace(change, policies=policies, ambiguities=ambiguities)
 
         planner = _LaterRounds(
             self._runner,
@@ -198,9 +198,9 @@ async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
             attempt += 1
 
 
-def _ask_about_policy(name: str) -> Question:
+def _ask_about_policy(name: str) -> Ambiguity:
     text = (
         f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
         "repository. To resolve this, add the policy to the workspace's inventory."
     )
-    return Question(text, (), {})
+    return Ambiguity(text, (), {})

@@ -39,7 +39,7 @@ def collect_suggestions(
     if change.proposals is None:
         return None  # the inventory lists its deployments, so it has no `discovery`
     suggestions = [
-        *(question.suggestion for question in change.questions),
+        *(ambiguity.suggestion for ambiguity in change.ambiguities),
         *map(_decode, for_files),
     ]
     is_needed = any(suggestions)

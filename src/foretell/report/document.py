@@ -372,7 +372,7 @@ class PlanDocument(Document, kw_only=True):
 
     A completed plan has the report's first line as `headline`, the check's `conclusion` and the
     `risk`. `foretell plan --local` and a server's plan of a whole repository also set
-    `changedFiles`, `questions` and any `inventoryChanges`.
+    `changedFiles`, `ambiguities` and any `inventoryChanges`.
     """
 
     id: Id
@@ -395,7 +395,7 @@ class PlanDocument(Document, kw_only=True):
     targets: tuple[TargetDocument, ...]
     terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
-    questions: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     headline: str | msgspec.UnsetType = msgspec.UNSET
     conclusion: Conclusion | msgspec.UnsetType = msgspec.UNSET
@@ -538,7 +538,7 @@ def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> 
     return msgspec.structs.replace(
         document,
         changed_files=tuple(files) if commit.lists_files else msgspec.UNSET,
-        questions=commit.questions,
+        ambiguities=commit.ambiguities,
         inventory_changes=commit.inventory_changes or msgspec.UNSET,
         headline=headline,
         conclusion=commit.conclusion or msgspec.UNSET,
@@ -783,7 +783,7 @@ def read_commit_report(body: Mapping[str, Any]) -> CommitReport:
         plans=(plan,),
         github=plan.github,
         files=files,
-        questions=document.questions or (),
+        ambiguities=document.ambiguities or (),
         inventory_changes=document.inventory_changes or (),
         risk=document.risk or None,
         lists_files=document.changed_files is not msgspec.UNSET,

@@ -19,7 +19,7 @@ _LABELS = {
 
 
 def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
-    """Yield what no target shows: failed plans, the inventory, uncovered files and questions."""
+    """Yield what no target shows: failed plans, the inventory, uncovered files and ambiguities."""
     for plan, message in report.list_plan_messages():
         if plan.status is PlanStatus.FAILED:
             yield FindingLine(Severity.FAILS, "Failed", f": {message}")
@@ -54,7 +54,7 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
     for file in report.files:
         if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
             yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
-    yield from (FindingLine(Severity.NOTE, "Question", f": {text}") for text in report.questions)
+    yield from (FindingLine(Severity.NOTE, "Ambiguous", f": {text}") for text in report.ambiguities)
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:

@@ -78,7 +78,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     style = f"bold {_STYLE_BY_STATUS.get(layout.headline.status, 'red')}"
     console.print()
     _print_wrapped(console, Text(escape_invisible(layout.headline.text), style=style))
-    if not (report.plans or report.questions):
+    if not (report.plans or report.ambiguities):
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
     if layout.alerts:
         console.print()

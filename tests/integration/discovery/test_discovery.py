@@ -127,7 +127,7 @@ def test_values_files_are_environments(discover: Discover, pattern: str) -> None
         ("prod", ("dev", "prod-eu"), True, True),
     ],
 )
-def test_whether_values_are_shared_is_a_question_until_it_is_answered(
+def test_whether_values_are_shared_is_an_ambiguity_until_it_is_answered(
     discover: Discover, name: str, others: tuple[str, str], answer: bool | None, is_shared: bool
 ) -> None:
     file, last = f"web/values-{name}.yaml", others[-1]
@@ -138,16 +138,16 @@ def test_whether_values_are_shared_is_a_question_until_it_is_answered(
         files["inventory.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
-    assert [file in question.text for question in found.questions] == (
+    assert [file in ambiguity.text for ambiguity in found.ambiguities] == (
         [True] if answer is None else []
     )
-    assert not discover(files, {f"web/values-{last}.yaml": "a: c"}).questions
+    assert not discover(files, {f"web/values-{last}.yaml": "a: c"}).ambiguities
 
 
 def test_a_site_that_names_itself_like_the_others_is_no_guess(discover: Discover) -> None:
     files = {f"web/values-{name}.yaml": f"site: {name}" for name in ("base", "dev", "prod")}
     found = discover({**chart("web"), **files}, {"web/values-base.yaml": "site: base\na: b"})
-    assert (len(list_paths(found)), found.questions) == (3, ())
+    assert (len(list_paths(found)), found.ambiguities) == (3, ())
 
 
 def test_a_first_values_file_adds_a_target_and_removes_none(discover: Discover) -> None:
@@ -172,13 +172,13 @@ def test_a_moved_target_keeps_its_names(discover: Discover) -> None:
     found = discover({"old/a.yaml": DEPLOYMENT}, {"old/a.yaml": None, "new/a.yaml": DEPLOYMENT})
     assert list_targets(found.base) == {"new/fleet/new": "old"}
     assert list_targets(found.head) == {"new/fleet/new": "new"}
-    assert found.questions == ()
+    assert found.ambiguities == ()
 
 
 def test_a_removed_root_may_never_have_been_deployed(discover: Discover) -> None:
     files = dict.fromkeys(("old/a.yaml", "web/a.yaml"), DEPLOYMENT)
-    (question,) = discover(files, {"old/a.yaml": None}).questions
-    assert question.text.startswith("Was old deployed? The guess is yes")
+    (ambiguity,) = discover(files, {"old/a.yaml": None}).ambiguities
+    assert ambiguity.text.startswith("Was old deployed? The guess is yes")
 
 
 def test_a_folder_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
@@ -205,15 +205,15 @@ FLEET = {
 
 def test_flux_clusters_own_what_their_paths_can_become(discover: Discover) -> None:
     assert list_paths(discover(FLEET)) == ["clusters/prod/eu", "clusters/prod/us"]
-    assert not discover(FLEET, {"apps/web/prod/kustomization.yaml": "namespace: a"}).questions
+    assert not discover(FLEET, {"apps/web/prod/kustomization.yaml": "namespace: a"}).ambiguities
 
 
-def test_a_folder_that_flux_does_not_deploy_is_a_question(discover: Discover) -> None:
+def test_a_folder_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) -> None:
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
-    (question,) = discover(FLEET, edits).questions
-    assert question.text.startswith("Do you deploy apps/draft?")
+    (ambiguity,) = discover(FLEET, edits).ambiguities
+    assert ambiguity.text.startswith("Do you deploy apps/draft?")
     answered = discover({**FLEET, "inventory.yaml": "discovery: {include: [apps/draft]}"}, edits)
-    assert ("apps/draft" in list_paths(answered), answered.questions) == (True, ())
+    assert ("apps/draft" in list_paths(answered), answered.ambiguities) == (True, ())
 
 
 def test_a_bootstrapped_folder_is_a_cluster(discover: Discover) -> None:
@@ -359,7 +359,7 @@ def test_a_release_is_not_named_after_a_maintainer_or_a_recording(discover: Disc
 def test_terraform_is_opt_in(discover: Discover) -> None:
     files = dict.fromkeys(("infra/main.tf", "modules/db/main.tf"), 'provider "aws" {}')
     found = discover(files, {"infra/prod.tfvars": "a = 1"})
-    assert (list_paths(found), len(found.questions)) == ([], 1)
+    assert (list_paths(found), len(found.ambiguities)) == ([], 1)
     settings = "discovery: {overrides: {infra: {plan: {enabled: true, timeout: 5m}}}}"
     found = discover(files | {"infra/prod.tfvars": "", "inventory.yaml": settings})
     assert list_targets(found.head) == {"infra/prod/infra": "infra prod.tfvars"}
@@ -376,12 +376,12 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     resources = found.head.inventory.resources
     workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
-    is_asked = any("have its state" in item.text for item in found.questions)
+    is_asked = any("have its state" in item.text for item in found.ambiguities)
     assert is_asked is (expected is None)
     files["inventory.yaml"] = files["inventory.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"
     )
-    assert not discover(files, {"infra/dev.tfvars": ""}).questions
+    assert not discover(files, {"infra/dev.tfvars": ""}).ambiguities
 
 
 def test_an_inventory_without_deployments_adds_to_discovery(discover: Discover) -> None:
@@ -553,7 +553,7 @@ def test_terragrunt_units_are_opt_in_and_their_modules_are_not_stacks(discover: 
     }
     disabled = discover(files, {"live/prod/dns/terragrunt.hcl": "# changed"})
     assert list_targets(disabled.head) == {}
-    assert any("list your stacks" in str(question) for question in disabled.questions)
+    assert any("list your stacks" in str(ambiguity) for ambiguity in disabled.ambiguities)
 
 
 def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover) -> None:
@@ -657,7 +657,7 @@ def test_an_overlay_that_a_deployed_one_includes_is_no_target(discover: Discover
     inventories = discover(files, {"deploy/prod/kustomization.yaml": "resources: [../base] # a"})
 
     assert list_paths(inventories) == ["root.yaml"]
-    assert inventories.questions == ()
+    assert inventories.ambiguities == ()
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from tests.support.git import write_files
 def list_stacks(
     tmp_path: Path, *revisions: dict[str, str], revision: int = -1, **settings: object
 ) -> list[str]:
-    """Describe a revision's targets: folder, `@workspace`, files, and `?` for a question."""
+    """Describe a revision's targets: folder, `@workspace`, files, and `?` for an ambiguity."""
     folders = [tmp_path / str(position) for position in range(len(revisions))]
     for folder, files in zip(folders, revisions, strict=True):
         write_files(folder, files)
@@ -170,7 +170,7 @@ def test_a_project_that_is_only_unlisted_is_not_destroyed(tmp_path: Path, text: 
     assert list_stacks(tmp_path, base, base | {"atlantis.yaml": text}) == ["db @dev", "db @prod"]
 
 
-def test_a_folder_and_a_file_of_different_stages_are_a_question(tmp_path: Path) -> None:
+def test_a_folder_and_a_file_of_different_stages_are_an_ambiguity(tmp_path: Path) -> None:
     files = {"staging/db/main.tf": BACKEND, "staging/db/prod.tfvars": SIZE}
     assert list_stacks(tmp_path, files) == ["staging/db prod.tfvars ?"]
 
@@ -183,7 +183,7 @@ def test_an_included_root_module_is_a_stack(tmp_path: Path, pattern: str) -> Non
 
 
 @pytest.mark.parametrize("text", ["projects: 3", ATLANTIS.replace("PROJECT_NAME", "REGION")])
-def test_an_atlantis_file_that_is_unclear_is_a_question(tmp_path: Path, text: str) -> None:
+def test_an_atlantis_file_that_is_unclear_is_an_ambiguity(tmp_path: Path, text: str) -> None:
     stacks = list_stacks(tmp_path, {"db/main.tf": BACKEND, "atlantis.yaml": text})
     assert {stack[-1] for stack in stacks} == {"?"}
 
@@ -211,13 +211,13 @@ def test_a_unit_is_evaluated_again_only_if_a_file_of_it_differs(
 @pytest.mark.parametrize(
     "step", ["env: {name: TF_VAR_stage, value: prod}", "plan: {extra_args: [-destroy]}"]
 )
-def test_other_settings_of_an_atlantis_workflow_are_a_question(tmp_path: Path, step: str) -> None:
+def test_other_settings_of_an_atlantis_workflow_are_an_ambiguity(tmp_path: Path, step: str) -> None:
     text = f"projects: [{{dir: db}}]\nworkflows: {{default: {{plan: {{steps: [{{{step}}}]}}}}}}"
     files = {"db/main.tf": BACKEND, "atlantis.yaml": text}
     assert list_stacks(tmp_path, files) == ["db @default ?"]
 
 
-def test_a_file_that_atlantis_does_not_pass_is_a_question(tmp_path: Path) -> None:
+def test_a_file_that_atlantis_does_not_pass_is_an_ambiguity(tmp_path: Path) -> None:
     files = {
         "db/main.tf": BACKEND,
         "db/test.tfvars": SIZE,

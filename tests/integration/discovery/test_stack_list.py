@@ -49,8 +49,8 @@ def read_guesses(loaded: LoadedInventory) -> dict[str, Guesses]:
     return {item.identifier.rpartition("/")[0]: item.guesses for item in resources}
 
 
-def join_questions(inventories: RevisionInventories) -> str:
-    return "\n".join(question.text for question in inventories.questions)
+def join_ambiguities(inventories: RevisionInventories) -> str:
+    return "\n".join(ambiguity.text for ambiguity in inventories.ambiguities)
 
 
 def test_a_list_replaces_the_guesses_and_leaves_kubernetes_discovered(discover: Discover) -> None:
@@ -101,7 +101,7 @@ def test_missing_paths_are_warnings(discover: Discover) -> None:
     assert "components/shutter/environments/dev.tfvars doesn't exist" in notes
 
 
-def test_environments_with_one_state_are_a_question(discover: Discover) -> None:
+def test_environments_with_one_state_are_an_ambiguity(discover: Discover) -> None:
     inventory = LIST.replace("{{ environment.name }}/{{", "{{")
     guesses = read_guesses(discover(FILES | {"inventory.yaml": inventory}).head)
     assert "Where does each of dev, prod have its state?" in guesses["gateway/dev"].ambiguity
@@ -112,11 +112,11 @@ def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover:
         "components/dns/main.tf": BACKEND + 'module "a" { source = "../../modules/a" }',
         "modules/a/main.tf": "",
     }
-    assert not discover(files, {"components/gateway/new.tf": "# new"}).questions
-    text = join_questions(discover(files, {"modules/a/main.tf": "# changed"}))
+    assert not discover(files, {"components/gateway/new.tf": "# new"}).ambiguities
+    text = join_ambiguities(discover(files, {"modules/a/main.tf": "# changed"}))
     assert "`components/dns: [dev, prod]`" in text
     files["inventory.yaml"] += "      components/dns: []\n"
-    assert not discover(files, {"modules/a/main.tf": "# changed"}).questions
+    assert not discover(files, {"modules/a/main.tf": "# changed"}).ambiguities
 
 
 def test_a_change_can_add_an_environment_but_no_variable(discover: Discover) -> None:
@@ -177,26 +177,26 @@ def test_a_glob_of_the_base_gives_credentials_to_a_new_folder(
     assert bool(read_guesses(inventories.head)["new/prod"].ambiguity) is is_denied
 
 
-def test_a_question_shows_the_line_that_answers_it(discover: Discover) -> None:
+def test_an_ambiguity_shows_the_line_that_answers_it(discover: Discover) -> None:
     code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
     files = {"db/main.tf": code, "inventory.yaml": GUESSES_WITH_ROLE}
-    text = join_questions(discover(files, {"db/new.tf": "# new"}))
+    text = join_ambiguities(discover(files, {"db/new.tf": "# new"}))
     line = text.rpartition("correct this line: ")[2].strip("`")
     files["inventory.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
     answered = discover(files, {"db/new.tf": "# new"})
-    assert not answered.questions
+    assert not answered.ambiguities
     assert {item["workspace"] for item in read_configs(answered.head).values()} == {"prod", None}
 
 
 def test_a_change_of_a_module_says_how_to_turn_terraform_on(discover: Discover) -> None:
     files = {"db/main.tf": BACKEND + 'module "a" { source = "../lib" }', "lib/main.tf": ""}
-    assert "To turn it on" in join_questions(discover(files, {"lib/main.tf": "# changed"}))
+    assert "To turn it on" in join_ambiguities(discover(files, {"lib/main.tf": "# changed"}))
 
 
 @pytest.mark.parametrize("folder", [".bootstrap", "services/archive"])
-def test_a_root_module_in_a_skipped_folder_is_a_question(discover: Discover, folder: str) -> None:
+def test_a_root_module_in_a_skipped_folder_is_an_ambiguity(discover: Discover, folder: str) -> None:
     files = {f"{folder}/main.tf": BACKEND, "inventory.yaml": GUESSES_WITH_ROLE}
-    assert folder in join_questions(discover(files, {f"{folder}/new.tf": "# new"}))
+    assert folder in join_ambiguities(discover(files, {f"{folder}/new.tf": "# new"}))
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ def plan(capsys, *options: str) -> str:
     return capsys.readouterr().out
 
 
-def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(capsys) -> None:
+def test_init_writes_ambiguities_that_can_be_answered_by_removing_comment_signs(capsys) -> None:
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
     commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, tag="first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
@@ -51,7 +51,7 @@ def test_init_writes_questions_that_can_be_answered_by_removing_comment_signs(ca
     listing = capsys.readouterr().out
     assert re.search(r"web +harbor .*values-base.yaml .*values-harbor.yaml", listing)
     assert re.search(r"infra +shop +infra +terraform", listing)
-    assert "question" not in listing
+    assert "ambiguous" not in listing
 
 
 def test_the_full_inventory_gives_the_same_plan(capsys) -> None:

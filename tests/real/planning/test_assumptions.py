@@ -67,7 +67,7 @@ def plan(shop: Shop, database: str) -> Plan:
         policies = yaml.safe_load(files["inventory.yaml"]).get("policies", ())
         run = asyncio.run(plan_in_both(shop, database, shop.propose(files, edits), policies))
         assert_absent(CANARY, run.text)
-        assert not run.plans[0]["questions"]
+        assert not run.plans[0]["ambiguities"]
         changed = {file["path"]: file for item in run.plans for file in item["changedFiles"]}
         return run.code, run.targets, list(changed.values())
 

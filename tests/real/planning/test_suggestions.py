@@ -151,7 +151,7 @@ def merge_inventory(branches: Branches, text: str) -> None:
 
 def assert_clean(result: Run) -> None:
     assert result.risk in ("none", "routine", "review"), result.comment
-    assert not re.search("```yaml|Question|Not covered", result.comment), result.comment
+    assert not re.search("```yaml|Ambiguous|Not covered", result.comment), result.comment
     assert not any(target.get("assumptions") for target in result.targets), result.comment
 
 

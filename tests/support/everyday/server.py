@@ -113,7 +113,7 @@ def _get_common_text(comment: str) -> str:
 def _describe(run: Run) -> dict[str, Any]:
     """Return what the JSON says, without ids, times and hashes."""
     first = run.plans[0]
-    answer = {key: first[key] for key in ("headline", "conclusion", "risk", "questions")}
+    answer = {key: first[key] for key in ("headline", "conclusion", "risk", "ambiguities")}
     for plan in run.plans:
         for file in plan["changedFiles"]:
             answer[file["path"]] = file["coverage"], file["note"], file.get("blocks")

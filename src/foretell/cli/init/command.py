@@ -72,8 +72,8 @@ def init(
     typer.echo(f"Wrote {file}, and {schema} for your editor.")
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
-    if count := len(repository.found.questions):
-        typer.echo(f"\n{file} has {pluralize(count, 'question')} for you.")
+    if count := len(repository.found.ambiguities):
+        typer.echo(f"\n{file} has {pluralize(count, 'guess', 'guesses')} for you to confirm.")
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(
             f"\nTo plan Terraform, correct the list of stacks in {file}, and set `enabled: true`."

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree
-from foretell.discovery.inventory import is_enabled, list_stack_questions
+from foretell.discovery.inventory import is_enabled, list_stack_ambiguities
 from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
 from foretell.discovery.target import DiscoveredTarget
@@ -68,10 +68,10 @@ def discover(
         typer.echo(escape_invisible(warning), err=True)
     rows = (_make_row(target, repository) for target in repository.targets)
     _print_columns([_HEADER, *sorted(rows)])
-    for question in repository.list_questions():
-        typer.echo(escape_invisible(f"question: {question.text}"))
+    for ambiguity in repository.list_ambiguities():
+        typer.echo(escape_invisible(f"ambiguous: {ambiguity.text}"))
     if suggestion := merge_suggestions(
-        question.suggestion for question in repository.found.questions
+        ambiguity.suggestion for ambiguity in repository.found.ambiguities
     ):
         typer.echo("\nTo resolve this, add this to the inventory:\n\ndiscovery:")
         for line in format_suggestion(suggestion):
@@ -88,7 +88,7 @@ def _print_inventory(repository: DiscoveredRepository) -> None:
     targets = []
     for target in repository.targets:
         # A listed stack counts as confirmed, so an ambiguous one must not be listed.
-        ambiguity = next(list_stack_questions(target, settings), None)
+        ambiguity = next(list_stack_ambiguities(target, settings), None)
         if ambiguity and is_enabled(target, settings):
             _warn(f"{target.identifier} is left out. {ambiguity}")
         else:

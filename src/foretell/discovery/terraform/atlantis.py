@@ -72,18 +72,18 @@ class AtlantisProject:
         variant = StackVariant(
             self.name, self.workspace, *files, backend_values, values, is_guess=False
         )
-        return self._add_question(variant)
+        return self._add_ambiguity(variant)
 
-    def _add_question(self, variant: StackVariant) -> StackVariant:
+    def _add_ambiguity(self, variant: StackVariant) -> StackVariant:
         if self.other_settings:
             settings = join_names(self.other_settings)
-            question = (
+            ambiguity = (
                 f"Its workflow in {ATLANTIS_FILE} uses {settings}. What should Terraform get?"
             )
-            return variant.add_question(question, ("vars",))
+            return variant.add_ambiguity(ambiguity, ("vars",))
         if any("$" in argument for _, argument in self.options):
-            question = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
-            return variant.add_question(question, ("varFiles", "vars", "backendConfig"))
+            ambiguity = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
+            return variant.add_ambiguity(ambiguity, ("varFiles", "vars", "backendConfig"))
         return variant
 
 

@@ -1,7 +1,7 @@
 """Guess in which workspaces, and with which files, a root module is planned.
 
 A wrong guess hides a change or invents a deletion. So where the repository doesn't say, a stack
-gets a question, and its result is Unknown until the inventory lists it.
+is reported as ambiguous, and its result is Unknown until the inventory lists it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -36,8 +36,8 @@ class VariantGuesser:
             variants = _assign_workspaces(variants, workspaces, stack_files)
         if len({(x.workspace, x.backend_files) for x in variants}) == len(variants):
             return variants
-        question = f"Where does each of {join_names([x.name for x in variants])} have its state?"
-        return [variant.add_question(question, STATE_KEYS) for variant in variants]
+        ambiguity = f"Where does each of {join_names([x.name for x in variants])} have its state?"
+        return [variant.add_ambiguity(ambiguity, STATE_KEYS) for variant in variants]
 
     def _select_files(self, folder: str, revision: int) -> list[StackFile]:
         has_backend = self._folders.has_backend(folder, revision)
@@ -60,8 +60,8 @@ class VariantGuesser:
                 unclear_paths += [file.path for file in files]
         if not unclear_paths:
             return variants
-        question = f"In which environments is it planned with {join_names(unclear_paths)}?"
-        return [variant.add_question(question, ("varFiles",)) for variant in variants]
+        ambiguity = f"In which environments is it planned with {join_names(unclear_paths)}?"
+        return [variant.add_ambiguity(ambiguity, ("varFiles",)) for variant in variants]
 
     def _is_clear(
         self, folder: str, name: str, files_by_name: Mapping[str, Sequence[StackFile]]
@@ -88,7 +88,7 @@ class VariantGuesser:
     def _find_workspaces(
         self, folder: str, revision: int, variants: list[StackVariant], files: Sequence[StackFile]
     ) -> list[StackVariant]:
-        """Give the variants their workspaces, or a question if the code doesn't tell.
+        """Give the variants their workspaces, or an ambiguity if the code doesn't tell.
 
         A workspace that the base's code names still exists if the change stops naming it.
         """
@@ -98,8 +98,8 @@ class VariantGuesser:
         new_use = self._read_workspaces(folder, revision) or old_use
         workspaces = old_use.names | new_use.names
         known = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
-        question = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
-        unclear = [variant.add_question(question, ("workspace",)) for variant in variants]
+        ambiguity = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
+        unclear = [variant.add_ambiguity(ambiguity, ("workspace",)) for variant in variants]
 
         # Without files for environments, only the code can name the workspaces.
         if not self._has_files_by_environment(folder):
@@ -160,8 +160,8 @@ def _assign_workspaces(
         matches = (name for name in names if f"-{workspace}".endswith(f"-{name}"))
         variant = _make_variant(max(matches, key=len, default=""), stack_files)
         if not variant.name and has_unmatched_files:
-            question = f"Which variables files does its workspace {workspace} get?"
-            variant = variant.add_question(question, ("varFiles",))
+            ambiguity = f"Which variables files does its workspace {workspace} get?"
+            variant = variant.add_ambiguity(ambiguity, ("varFiles",))
         name = "" if workspace == DEFAULT_WORKSPACE else workspace
         assigned.append(replace(variant, name=name, workspace=workspace))
     return assigned

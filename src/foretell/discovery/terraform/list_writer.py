@@ -28,7 +28,7 @@ _TEMPLATE_FIELDS = ("folder.path", "environment.name", "resource.name", "folder.
 
 
 def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> list[str]:
-    """Return the lines below `stacks:`. A folder with an open question is only a comment."""
+    """Return the lines below `stacks:`. An ambiguous folder is only a comment."""
     all_stacks = [stack for stacks in stacks_by_folder.values() for stack in stacks]
     shared = _choose_options(all_stacks, _NO_OPTIONS)
     changed = _list_differences(_NO_OPTIONS, shared)
@@ -36,9 +36,9 @@ def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> l
     lines.append("paths:")
     for folder, stacks in sorted(stacks_by_folder.items()):
         line = format_folder_line(folder, stacks, shared)
-        if questions := [entry for stack in stacks for entry in stack.variant.questions]:
-            question = " ".join(questions[0].question.split())
-            lines += [f"  # {question} Correct the next line, and remove its `#`.", f"  # {line}"]
+        if ambiguities := [entry for stack in stacks for entry in stack.variant.ambiguities]:
+            ambiguity = " ".join(ambiguities[0].text.split())
+            lines += [f"  # {ambiguity} Correct the next line, and remove its `#`.", f"  # {line}"]
         else:
             lines.append(f"  {line}")
     return lines

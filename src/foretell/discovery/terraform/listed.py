@@ -66,8 +66,8 @@ class StackList:
         if self._folders.is_unit(folder) or not self._may_share_state(stacks):
             return stacks
         names = join_names([item.name for item in entry.environments])
-        question = f"Where does each of {names} have its state?"
-        return [replace(x, variant=x.variant.add_question(question, STATE_KEYS)) for x in stacks]
+        ambiguity = f"Where does each of {names} have its state?"
+        return [replace(x, variant=x.variant.add_ambiguity(ambiguity, STATE_KEYS)) for x in stacks]
 
     def _may_share_state(self, stacks: list[FoundStack]) -> bool:
         """Return whether the list seems to give several environments of a folder the same state.

@@ -10,9 +10,9 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
+from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import PathNames, is_stage
-from foretell.discovery.questions import Question
 from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, read_projects
 from foretell.discovery.terraform.folders import StackFolders
 from foretell.discovery.terraform.guesses import VariantGuesser
@@ -105,10 +105,10 @@ class RepositoryStackFinder:
             return [StackVariant()]
         projects_by_folder, problem = self._atlantis[revision]
         if problem:
-            question = f"How does Atlantis plan it? Foretell can't read {problem}."
+            ambiguity = f"How does Atlantis plan it? Foretell can't read {problem}."
             is_known = revision > 0 and folder in self._atlantis[0][0]
             variants = self._list_variants(folder, 0) if is_known else [StackVariant()]
-            return [variant.add_question(question, ("varFiles",)) for variant in variants]
+            return [variant.add_ambiguity(ambiguity, ("varFiles",)) for variant in variants]
         projects = projects_by_folder.get(folder, ())
         if not projects and folder in self._atlantis[0][0]:
             return []  # the base's projects are carried over
@@ -120,8 +120,8 @@ class RepositoryStackFinder:
             return variants
         if workspaces == [DEFAULT_WORKSPACE] and variants[0].name and variants[0].var_files:
             files = join_names(variants[0].var_files)
-            question = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
-            return [variants[0].add_question(question, ("varFiles",))]
+            ambiguity = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
+            return [variants[0].add_ambiguity(ambiguity, ("varFiles",))]
         return [replace(variant, is_guess=False) for variant in variants]
 
     def is_vouched_for(self, stack: FoundStack) -> bool:
@@ -148,7 +148,7 @@ class RepositoryStackFinder:
                 places.add((_find_environment_folder(stack), stack.names.environment))
         return places
 
-    def list_questions(self) -> Iterator[Question]:
+    def list_ambiguities(self) -> Iterator[Ambiguity]:
         """Ask about each folder that may be a stack, but isn't planned."""
         unplanned = (self._candidates | self.folders.unusual) - self.stacks.keys()
         for folder in sorted(unplanned):
@@ -163,9 +163,9 @@ class RepositoryStackFinder:
                     "the folder's name. To plan it, add it to `discovery.include` in the "
                     "inventory. Otherwise, add it to `discovery.exclude`."
                 )
-                yield Question(text, paths, {"include": [folder]})
+                yield Ambiguity(text, paths, {"include": [folder]})
 
-    def _ask_about_unlisted(self, folder: str, paths: tuple[str, ...]) -> Question:
+    def _ask_about_unlisted(self, folder: str, paths: tuple[str, ...]) -> Ambiguity:
         guesses = self._read_or_guess(folder, self.folders.list_revisions(folder)[-1])
         # The list's own templates are more likely to be right than guessed files.
         names_only = [replace(stack, variant=StackVariant()) for stack in guesses]
@@ -175,7 +175,7 @@ class RepositoryStackFinder:
             f"`discovery.stacks.paths`, such as `{format_folder_line(folder, names_only)}`. "
             f"Otherwise, add `{format_folder_line(folder, [])}`."
         )
-        return Question(
+        return Ambiguity(
             text, paths, {"stacks": {"paths": {folder or ".": describe_folder(names_only)}}}
         )
 
@@ -234,12 +234,12 @@ def _are_own_files_deleted(
 
 
 def _omit_missing_files(variant: StackVariant, files: RepositoryFiles) -> StackVariant:
-    """Return a variant of the base for the head, with a question if one of its files is gone."""
+    """Return a variant of the base for the head, with an ambiguity if one of its files is gone."""
     missing = [path for path in variant.files if path not in files.revisions[1].files]
     if not missing:
         return variant
-    question = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
-    return replace(variant, var_files=(), backend_files=()).add_question(question, ())
+    ambiguity = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
+    return replace(variant, var_files=(), backend_files=()).add_ambiguity(ambiguity, ())
 
 
 def _name_variant(names: PathNames, variant: StackVariant, *, is_only_variant: bool) -> PathNames:
@@ -254,7 +254,7 @@ def _name_variant(names: PathNames, variant: StackVariant, *, is_only_variant: b
 
 
 def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
-    """Add a question if a folder such as `staging/db` gets the files or the workspace of `prod`."""
+    """Add an ambiguity if a folder such as `staging/db` gets the files or workspace of `prod`."""
     folder_stage = rank_stage(names.environment)
     if folder_stage is None:
         return variant
@@ -263,11 +263,11 @@ def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
         stages = [rank_stage(part) for part in name.split("/")]
         stages = [stage for stage in stages if stage is not None]
         if stages and stages[-1] != folder_stage:
-            question = (
+            ambiguity = (
                 f"Its folder is for {names.environment}, but {posixpath.basename(name)} seems to "
                 "be for another stage. To which environment does it belong?"
             )
-            return variant.add_question(question, ("varFiles", "workspace"))
+            return variant.add_ambiguity(ambiguity, ("varFiles", "workspace"))
     return variant
 
 

@@ -13,10 +13,10 @@ STATE_KEYS = ("workspace", "backendConfig", "backendFiles")
 
 
 @dataclass(frozen=True, slots=True)
-class StackQuestion:
+class StackAmbiguity:
     """What the repository doesn't say. An override of one of the config `keys` resolves it."""
 
-    question: str
+    text: str
     keys: tuple[str, ...]
 
 
@@ -33,7 +33,7 @@ class StackVariant:
     backend_files: tuple[str, ...] = ()
     backend_values: Mapping[str, Any] = field(default_factory=dict, hash=False)
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
-    questions: tuple[StackQuestion, ...] = ()
+    ambiguities: tuple[StackAmbiguity, ...] = ()
     is_guess: bool = True
 
     @property
@@ -47,9 +47,9 @@ class StackVariant:
         backend_values = repr(sorted(self.backend_values.items()))
         return self.workspace or DEFAULT_WORKSPACE, self.backend_files, backend_values
 
-    def add_question(self, question: str, keys: tuple[str, ...]) -> "StackVariant":
-        """Return the variant with one more question."""
-        return replace(self, questions=(*self.questions, StackQuestion(question, keys)))
+    def add_ambiguity(self, ambiguity: str, keys: tuple[str, ...]) -> "StackVariant":
+        """Return the variant with one more ambiguity."""
+        return replace(self, ambiguities=(*self.ambiguities, StackAmbiguity(ambiguity, keys)))
 
     def describe(self, folder: str) -> dict[str, Any]:
         """Return the variant's part of a resource's config. Paths are relative to `folder`."""

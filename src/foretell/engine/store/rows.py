@@ -223,7 +223,7 @@ class RepositoryRecord:
     settings: RepositorySettings
     revisions: tuple[Checkout, Checkout]
     deployments: Mapping[str, str]
-    questions: tuple[str, ...] = ()
+    ambiguities: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
     suggestions: InventorySuggestions | None = None

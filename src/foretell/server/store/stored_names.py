@@ -29,7 +29,7 @@ STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
     ResourceChange: {"deployer": "owner"},
     TargetNames: {"destination": "place"},
     Assumption: {"suggestion": "answer"},
-    RepositoryRecord: {"suggestions": "answers"},
+    RepositoryRecord: {"ambiguities": "questions", "suggestions": "answers"},
     Finding: {"validator": "judge"},
     DispatchContext: {"application": "part", "applications": "parts"},
     Side: {"checkout": "source"},

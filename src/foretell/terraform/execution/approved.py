@@ -116,13 +116,13 @@ class ApplyPermit:
 class MergedStack:
     """What may be applied to a stack of the inventory, and where it keeps its state.
 
-    With `question_if_no_state`, the stack is a guess, and is applied only if it has a state.
+    With `ambiguity_if_no_state`, the stack is a guess, and is applied only if it has a state.
     """
 
     permit: ApplyPermit
     backend_config: Mapping[str, Any]
     workspace: str | None
-    question_if_no_state: str = ""
+    ambiguity_if_no_state: str = ""
     changes_encryption: bool = False
 
 
@@ -319,15 +319,15 @@ class _ApprovalReviewer:
             raise RunFailed(ErrorKind.BLOCKED, message)
         state_folder = self._find_state_folder()
         if merged and workspace:
-            await self._select_workspace(terraform, workspace, merged.question_if_no_state)
+            await self._select_workspace(terraform, workspace, merged.ambiguity_if_no_state)
         if self.apply.stack and self.installation.backend.relative_state_path:
             await self._use_state_of_work_tree(terraform)
         # A local state is read-only so far. The apply locks it, and refuses a stale plan.
         return replace(terraform, lock_timeout=None) if state_folder else terraform
 
-    async def _select_workspace(self, terraform: Terraform, name: str, question: str) -> None:
-        """Create a missing workspace, unless it's a guess. Then refuse with the `question`."""
-        if not question:
+    async def _select_workspace(self, terraform: Terraform, name: str, ambiguity: str) -> None:
+        """Create a missing workspace, unless it's a guess. Then refuse with the `ambiguity`."""
+        if not ambiguity:
             if state_folder := self._find_state_folder():  # Terraform can't create it yet
                 create_state_folder(state_folder, terraform.limits.confinement)
             await terraform.select_workspace(name, "-or-create")
@@ -337,7 +337,7 @@ class _ApprovalReviewer:
         except CommandFailed as failure:
             if NO_WORKSPACE not in failure.output:
                 raise
-            raise RunFailed(ErrorKind.BLOCKED, question, NO_STATE) from failure
+            raise RunFailed(ErrorKind.BLOCKED, ambiguity, NO_STATE) from failure
 
     def permit(self, terraform: Terraform) -> Terraform:
         limits = terraform.limits
@@ -374,8 +374,8 @@ class _ApprovalReviewer:
             self._check_hash(plan, plan_file)
         elif not any(select_hashed_changes(plan)):
             return
-        elif self.apply.merged.question_if_no_state and builds_from_nothing(plan):
-            raise RunFailed(ErrorKind.BLOCKED, self.apply.merged.question_if_no_state, NO_STATE)
+        elif self.apply.merged.ambiguity_if_no_state and builds_from_nothing(plan):
+            raise RunFailed(ErrorKind.BLOCKED, self.apply.merged.ambiguity_if_no_state, NO_STATE)
         await self._check_rules(plan, self._list_overridden_denials(plan, plan_file))
         if not self.apply.allows_provisioners:
             self._check_provisioners(plan)

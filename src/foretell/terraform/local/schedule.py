@@ -125,13 +125,13 @@ class StackSchedule:
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
     ) -> PlannedOutputs:
         """Keep the outcome of a finished plan, and return the outputs that its readers get."""
-        question = self.stacks.stacks[name].question_if_no_state
+        ambiguity = self.stacks.stacks[name].ambiguity_if_no_state
         lacks_state = False
-        if question:
+        if ambiguity:
             lacks_state = await self._tools.isolation.run(_has_no_state, run.document)
         if lacks_state:
             self._outcomes[name] = StackOutcome(
-                diagnostics=(Diagnostic(Reason.MISSING_SETTING, question),)
+                diagnostics=(Diagnostic(Reason.MISSING_SETTING, ambiguity),)
             )
             return _UNKNOWN_OUTPUTS
         facts = await self._inspect(name, run)

@@ -71,7 +71,7 @@ class TargetStack:
     is_target: bool = True
     problems: tuple[str, ...] = ()
     """Why a plan wouldn't be the one that the team gets."""
-    question_if_no_state: str = ""
+    ambiguity_if_no_state: str = ""
     """Set if the stack is a guess, and the change doesn't add it. Then it must have a state."""
     has_new_address: bool = False
     """Whether the change adds the stack, or gives it another state."""
@@ -151,7 +151,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         files = await tools.isolation.run(_digest_inputs, stack, interface.address)
         changed = tuple(sorted(changes.files & set(files))) if is_own else None
         return replace(target, changed_files=changed, has_new_address=context.current is None)
-    target = replace(target, question_if_no_state=context.side.guesses.ambiguity_if_no_state)
+    target = replace(target, ambiguity_if_no_state=context.side.guesses.ambiguity_if_no_state)
     try:
         base, base_inputs, _ = await _read_side(context, context.current, tools)
     except AgentRejected:

@@ -6,10 +6,10 @@ from foretell.discovery.suggestions import Suggestion
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class Ambiguity:
     """A guess, which matters to a commit that changes one of `paths`.
 
-    `suggestion` would settle it. A question about a `source` ends with any line for that path.
+    `suggestion` would settle it. An ambiguity about a `source` ends with any line for that path.
     """
 
     text: str
@@ -18,8 +18,8 @@ class Question:
     source: str | None = None
 
 
-def ask_if_deployed(path: str, reason: str) -> Question:
-    """Return the question for something that looks deployable, but isn't planned."""
-    return Question(
+def ask_if_deployed(path: str, reason: str) -> Ambiguity:
+    """Return the ambiguity for something that looks deployable, but isn't planned."""
+    return Ambiguity(
         f"Do you deploy {path}? The guess is no, because {reason}.", (path,), source=path
     )
