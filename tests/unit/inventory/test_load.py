@@ -413,3 +413,9 @@ def test_the_old_key_for_stack_paths_is_read_with_a_warning() -> None:
 
     with pytest.raises(InvalidRequest, match="merge the two"):
         parse_inventory({"a.yaml": text + "    folders: {}"})
+
+
+@pytest.mark.parametrize("name", ["Foretellfile", ".foretellrc", "foretell.json"])
+def test_a_file_is_read_whatever_its_name(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_text(INVENTORY)
+    assert load_inventory([tmp_path / name]).inventory.policies

@@ -140,7 +140,7 @@ def parse_inventory(
 
     Without `rule_files`, the files of rules must be among `files`.
     """
-    loaded, parsed = _parse_files(files, rule_files or FilesInMemory(files))
+    loaded, parsed = _parse_files(files, rule_files)
     if agents is None:
         return loaded
     loaded, configs = _add_targets(loaded, parsed)
@@ -170,19 +170,19 @@ async def parse_untrusted_inventory(
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
-    loaded, configs = _add_targets(*_parse_files(files, FilesInMemory(files)))
+    loaded, configs = _add_targets(*_parse_files(files))
     # There can be too many targets to send from this child process to the parent.
     return replace(loaded, targets={}), configs
 
 
 def _parse_files(
-    files: Mapping[str, str], rule_files: RuleFiles
+    files: Mapping[str, str], rule_files: RuleFiles | None = None
 ) -> tuple[LoadedInventory, ParsedInventory]:
-    sources = [
-        parse_source_file(name, text, default={})
-        for name, text in files.items()
-        if name.endswith(_EXTENSIONS)
-    ]
+    # Without `rule_files`, the rules are among `files`, and only the extension tells them apart.
+    names = [name for name in files if rule_files is not None or name.endswith(_EXTENSIONS)]
+    rule_files = rule_files or FilesInMemory(files)
+    sources = [parse_source_file(name, files[name], default={}) for name in names]
+
     parsed, workspace = _validate_schema(sources)
     _raise_for_problems(find_problems(parsed, rule_files))
     inventory = build_inventory(workspace, parsed, rule_files)
