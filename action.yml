@@ -8,7 +8,7 @@ inputs:
     description: plan, apply or drift. By default, a pull request or a merge group is planned, a push or a comment applies, and a schedule detects drift. On the default branch, plan only fills the cache.
     default: ""
   file:
-    description: The inventory, a file or a folder. By default, inventory.yaml if it exists.
+    description: The inventory, a file or a folder. By default, foretell.yaml if it exists.
     default: ""
   deployment:
     description: The slug of one deployment. By default, all are planned, and share the check `foretell / plan`.

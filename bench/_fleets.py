@@ -146,7 +146,7 @@ def make_overlays(folder: Path) -> Fleet:
     deployments = [
         {"name": app, "jobAgentConfig": {"path": f"{app}/{{{{ resource.name }}}}"}} for app in apps
     ]
-    files["inventory.yaml"] = _make_inventory([{"type": "kustomize"}], sites, deployments)
+    files["foretell.yaml"] = _make_inventory([{"type": "kustomize"}], sites, deployments)
     _commit(folder, files, {"one-app": [("app1/site1/kustomization.yaml", "count: 2", "count: 3")]})
     commands = [["kustomize", "build", f"{app}/{site}"] for app in apps for site in sites]
     return Fleet(folder, commands, {"one-app": 1})
@@ -176,7 +176,7 @@ def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
     ]
     files = {
         "README.md": "Our clusters.\n",
-        "inventory.yaml": _make_inventory([agent, bootstrap], CLUSTERS, deployments),
+        "foretell.yaml": _make_inventory([agent, bootstrap], CLUSTERS, deployments),
         "apps/kustomization.yaml": dump({"resources": [f"{app}/flux.yaml" for app in apps]}),
         "components/policy/kustomization.yaml": component,
         "components/policy/objects.yaml": _make_object(

@@ -16,7 +16,7 @@ Command = Sequence[str | Path]
 ROUNDS = 6
 FORETELL = Path(sys.executable).with_name("foretell")
 FILES = {
-    "inventory.yaml": """
+    "foretell.yaml": """
 jobAgents: [{name: helm, type: helm, config: {chart: chart}}]
 environments: [{name: production}]
 resources: [{identifier: eu-1}]
@@ -47,7 +47,7 @@ def run() -> Iterable[Line]:
             "--local",
             "--no-validate",
             "--file",
-            f"{folder}/inventory.yaml",
+            f"{folder}/foretell.yaml",
         ]
         yield _compare("startup.plan-one-chart", plan, [helm, helm], 5)
 

@@ -60,7 +60,7 @@ def _plan(objects: int, targets: int) -> tuple[float, int]:
     }
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as name:
         folder = Path(name)
-        (folder / "inventory.yaml").write_text(json.dumps(inventory))
+        (folder / "foretell.yaml").write_text(json.dumps(inventory))
         (folder / "apps").mkdir()
         (folder / "apps/web.yaml").write_text(_make_deployments(objects, replicas=1))
         author = ["-c", "user.name=bench", "-c", "user.email=bench@example.test"]

@@ -124,7 +124,7 @@ def plan_fleet(folder: Path) -> str:
     }
     overlay = "resources: [../../base]\n"
     files = {f"overlays/{name}/kustomization.yaml": overlay for name in sizes} | {
-        "inventory.yaml": yaml.safe_dump(inventory),
+        "foretell.yaml": yaml.safe_dump(inventory),
         "base/web.yaml": WEB,
         "base/kustomization.yaml": "resources: [web.yaml]\n",
     }

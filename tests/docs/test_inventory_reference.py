@@ -23,6 +23,6 @@ def test_the_examples_are_valid() -> None:
 def test_the_example_with_deployments_has_four_targets() -> None:
     text = (DOCS / "guides" / "discovery.md").read_text()
     *_, example = re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
-    parsed = parse_inventory({"inventory.yaml": example}, agents=find_installed_agents(Settings()))
+    parsed = parse_inventory({"foretell.yaml": example}, agents=find_installed_agents(Settings()))
     assert parsed.warnings == ()
     assert len(parsed.targets["web"].targets) == 4

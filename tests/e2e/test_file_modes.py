@@ -38,8 +38,8 @@ def list_exposed_paths(folder: Path) -> list[Path]:
 def test_the_cache_of_a_local_plan_is_private(installation: Installation, tmp_path: Path) -> None:
     repository, cache = tmp_path / "shop", tmp_path / "cache"
     cache.mkdir()
-    commit_files(repository, {"inventory.yaml": INVENTORY})
-    inventory = str(repository / "inventory.yaml")
+    commit_files(repository, {"foretell.yaml": INVENTORY})
+    inventory = str(repository / "foretell.yaml")
     process = installation.run(
         *("plan", "--local", "-f", inventory, "--base", "HEAD"), FORETELL_CACHE_DIR=str(cache)
     )

@@ -108,13 +108,13 @@ def test_sigterm_stops_a_local_plan_permanently(
     commit_files(tmp_path)
     inventory = make_inventory()
     inventory["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
-    Path("inventory.yaml").write_text(json.dumps(inventory))
+    Path("foretell.yaml").write_text(json.dumps(inventory))
     with installation.start("plan", "--local") as process:
         assert process.stderr is not None
         assert any("1 of 4 targets" in line for line in process.stderr)
         process.terminate()
         assert process.wait(TIMEOUT / 3) == 128 + signal.SIGTERM
-    Path("inventory.yaml").write_text(json.dumps(make_inventory()))
+    Path("foretell.yaml").write_text(json.dumps(make_inventory()))
     result = installation.run("plan", "--local")
     assert result.returncode == 0, result.stderr
 

@@ -102,7 +102,7 @@ def test_a_local_plan_shows_the_changes_of_the_stand_in(
     name: str, inventory: str, changes: int, installation: Installation, repository: Path
 ) -> None:
     with run_service(name) as (address, settings):
-        (repository / "inventory.yaml").write_text(inventory.replace("ADDRESS", address))
+        (repository / "foretell.yaml").write_text(inventory.replace("ADDRESS", address))
         target = plan_target(installation, "--local", "--tag", "v2", **settings)
     assert [change["action"] for change in target["diff"]["resources"]] == ["modify"] * changes
 

@@ -137,7 +137,7 @@ async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
     with serve() as public, serve() as private:
         private.credentials = BASIC
         files = {
-            "inventory.yaml": "{}",
+            "foretell.yaml": "{}",
             **publish_chart(public, "public"),
             **publish_chart(private, "private"),
         }

@@ -52,7 +52,7 @@ CANARY = "canary-of-the-chart"
 
 def make_pull_request(folder: Path, more_files: Mapping[str, str]) -> Branches:
     files = {
-        "inventory.yaml": INVENTORY,
+        "foretell.yaml": INVENTORY,
         "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
         "web/templates/config.yaml": OBJECT.format("ConfigMap", "web", "data: {color: red}"),
         **more_files,

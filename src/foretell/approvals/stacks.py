@@ -20,8 +20,6 @@ from foretell.discovery.revisions import (
     RepositoryOrigin,
     RepositoryRevision,
     RevisionInventories,
-    choose_inventory_path,
-    find_inventory,
     load_revision,
     rank_environment,
     read_inventories,
@@ -31,6 +29,7 @@ from foretell.engine.in_memory import PlanRunner
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import Policy
@@ -112,14 +111,14 @@ class ComparedStacks:
 
 @dataclass(frozen=True, slots=True)
 class MergedRepository:
-    """The clone `root`. Its inventory is the first of `inventory_paths` that exists.
+    """The clone at `root`.
 
     The commits are on a protected branch, so they're trusted like a user's own files.
     """
 
     root: Path
     origin: RepositoryOrigin
-    inventory_paths: Sequence[Path]
+    locator: InventoryLocator
     runner: PlanRunner
 
     @property
@@ -206,8 +205,7 @@ class MergedRepository:
     async def _check_out(self, commit: str) -> RepositoryRevision:
         checkouts = CheckoutProvider(self.stack_runner.tools.settings)
         folder = await checkouts.check_out(Checkout(str(self.root), commit))
-        path = choose_inventory_path(self.inventory_paths, folder)
-        return RepositoryRevision(commit[:12], folder, find_inventory(folder, path))
+        return RepositoryRevision(commit[:12], folder, self.locator.find(folder))
 
 
 @dataclass(frozen=True, slots=True)

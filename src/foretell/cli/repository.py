@@ -3,19 +3,22 @@
 import asyncio
 from pathlib import Path
 
+import typer
+
 from foretell.discovery.revisions import (
-    DEFAULT_FILE,
     DiscoveredRepository,
     discover_repository,
 )
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, add_items
-from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
+from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.planning.local import locate_inventory, read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
+from foretell.text.invisible import escape_invisible
 
 
 def describe_scope(file: Path | None, deployment: str) -> str:
@@ -23,8 +26,28 @@ def describe_scope(file: Path | None, deployment: str) -> str:
 
     It depends only on the job's options, so that a pull request's content can't rename the check.
     """
-    path = locate_inventory(file)[1][0].as_posix()
-    return ", ".join(filter(None, ("" if path == DEFAULT_FILE else path, deployment)))
+    _, locator = locate_inventory(file)
+    path = locator.paths[0]
+    if path.name in DEFAULT_NAMES:
+        # Signed comments and the names of required checks contain the scope, so both of the
+        # default names have to give the original one.
+        path = path.with_name(OLD_FILE)
+
+    name = "" if path == Path(OLD_FILE) else path.as_posix()
+    return ", ".join(filter(None, (name, deployment)))
+
+
+def warn_about_old_name(locator: InventoryLocator, checkout: Path) -> None:
+    """Print a warning if the checkout's inventory still has the former default name."""
+    for warning in locator.list_warnings(checkout):
+        typer.echo(escape_invisible(f"warning: {warning}"), err=True)
+
+
+def find_default_files() -> list[Path]:
+    """Return the inventory of the current directory, for a command that has no file argument."""
+    locator = InventoryLocator()
+    warn_about_old_name(locator, Path.cwd())
+    return [locator.find_relative(Path.cwd()) or Path(DEFAULT_FILE)]
 
 
 async def discover_work_tree(root: Path, settings: DiscoveryModel) -> DiscoveredRepository:

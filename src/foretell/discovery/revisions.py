@@ -5,7 +5,6 @@ Nothing here runs a program, or reads outside the two checkouts and their invent
 
 import os
 import posixpath
-import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -45,7 +44,6 @@ from foretell.inventory.load import (
 from foretell.inventory.load.schema import (
     AppListModel,
     DiscoveryModel,
-    InventoryModel,
     StackListModel,
 )
 from foretell.inventory.validation import suggest
@@ -54,13 +52,8 @@ from foretell.model.context import Checkout, merge_config
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
-from foretell.system.tree import safe_join_tree
 from foretell.text.nested import find_strings
 from foretell.text.stages import rank_stage
-
-DEFAULT_FILE = "inventory.yaml"
-"""The entry of `discovery.overrides` that plans all guessed stacks."""
-_ANSIBLE_KEY = re.compile(r"(?m)^( +(hosts|children)|plugin):")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,24 +66,6 @@ class RepositoryRevision:
     name: str
     folder: Path
     inventory: Path | None = None
-
-
-def find_inventory(checkout: Path, relative_path: Path = Path(DEFAULT_FILE)) -> Path | None:
-    """Return the path of a checkout's inventory, or None. One of Ansible doesn't count.
-
-    Raises AgentRejected if a link leads out of the checkout.
-    """
-    if not os.path.exists(checkout / relative_path):
-        return None
-    real_path = safe_join_tree(checkout, str(relative_path))
-    path = checkout / real_path.relative_to(checkout.resolve())
-    return None if path.is_file() and _is_ansible_inventory(path) else path
-
-
-def _is_ansible_inventory(file: Path) -> bool:
-    text = file.read_text("utf-8", "replace")
-    keys = {info.alias for info in InventoryModel.model_fields.values()}
-    return bool(_ANSIBLE_KEY.search(text)) and not any(f"{key}:" in text for key in keys)
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +190,7 @@ def read_inventories(
     checked too.
     """
     proposed, current = load_revision(head, agents), load_revision(base)
-    notes = [f"warning: {_make_relative(warning, head)}" for warning in proposed.warnings]
+    notes = [f"warning: {warning}" for warning in list_load_warnings(proposed, head)]
     if base.inventory is None and head.inventory is not None:
         notes.append(f"{base.name} has no {head.inventory.name} yet, so both sides use the new one")
         current = proposed
@@ -468,6 +443,11 @@ def load_revision(
         raise InvalidRequest(f"at {revision.name}: {_make_relative(error, revision)}") from error
 
 
+def list_load_warnings(loaded: LoadedInventory, revision: RepositoryRevision) -> list[str]:
+    """Return the warnings about a revision's inventory, with paths relative to the repository."""
+    return [_make_relative(warning, revision) for warning in loaded.warnings]
+
+
 def _make_relative(problem: object, revision: RepositoryRevision) -> str:
     """Return the message with paths relative to the repository."""
     return str(problem).replace(f"{revision.folder}/", "")
@@ -502,10 +482,3 @@ def _borrow_deployments(
     policies = own.inventory.policies
     inventory = replace(inventory, deployments=deployments, policies=policies)
     return replace(listed, inventory=inventory, approvers=own.approvers)
-
-
-def choose_inventory_path(paths: Sequence[Path], *folders: Path) -> Path:
-    """Return the first of `paths` that exists, looking in one folder after the other."""
-    return next(
-        (path for folder in folders for path in paths if find_inventory(folder, path)), paths[0]
-    )

@@ -24,7 +24,7 @@ _MAX_GUESSES = 30
 
 
 def format_starter_inventory(repository: DiscoveredRepository, schema_file: str) -> str:
-    """Return the text of `inventory.yaml`. Guesses are comments, so they remain unconfirmed."""
+    """Return the text of `foretell.yaml`. Guesses are comments, so they remain unconfirmed."""
     lines = []
     if branch := repository.settings.branch:
         lines += format_suggestion({"branch": branch})

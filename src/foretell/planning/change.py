@@ -1,4 +1,4 @@
-"""A change to plan, and the account of its files once it's planned."""
+"""A change to plan, and the coverage of its files once it's planned."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -28,7 +28,11 @@ from foretell.text.nested import get_map
 class PlannedChange:
     """What to plan for the `changes` between `base` and `head`, and how to evaluate it.
 
-    `inventory_path` is relative to the repository, and may not exist. `discovery` and `compare` are
+    `inventory_paths` has the inventory's path in the head, and then the one in the base if that
+    differs. They are relative to the repository, and may not exist. `warnings` are about the
+    inventory of a pull request, for the log.
+
+    `discovery` and `compare` are
     the base's settings. `inventory_changes` are those of `CommitReport`. `ambiguities`,
     `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
     If a pull request changes the policies, `head_policies` has those that apply after its merge.
@@ -38,7 +42,7 @@ class PlannedChange:
     base: Checkout
     head: Checkout
     changes: Changes
-    inventory_path: str
+    inventory_paths: Sequence[str]
     workspace: str
     all_inputs: Sequence[PlanInputs]
     policies: Sequence[Policy]
@@ -48,6 +52,7 @@ class PlannedChange:
     compare: CompareSettings
     assumptions: Mapping[str, Assumption]
     inventory_changes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
     approvers: tuple[ApproverRule, ...] = ()
     head_policies: Sequence[Policy] = ()
     proposals: Mapping[str, tuple[str, Any]] | None = None
@@ -107,7 +112,7 @@ class PlannedChange:
     def compute_coverage(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed file, given the finished report of each deployment."""
         checkouts = ComparedCheckouts(self.changes.base, self.changes.head, _name_renderer)
-        calculator = CoverageCalculator(reports, self.all_inputs, checkouts, self.inventory_path)
+        calculator = CoverageCalculator(reports, self.all_inputs, checkouts, self.inventory_paths)
         files = calculator.compute(self.changes.files)
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)

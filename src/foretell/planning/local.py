@@ -8,24 +8,23 @@ see `pull_request.py`.
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.discovery.revisions import (
-    DEFAULT_FILE,
     RepositoryOrigin,
     RepositoryRevision,
     RevisionInventories,
-    choose_inventory_path,
     differ_in_more_than_stacks,
-    find_inventory,
     read_inventories,
 )
 from foretell.engine.local import find_installed_agents
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.inventory.load import load_inventory
+from foretell.inventory.load.schema import DEFAULT_FILE
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.context import Checkout
 from foretell.planning.approvers import check_approvers, list_weakenings
@@ -69,10 +68,10 @@ async def read_local_change(
     warnings. Raises ForetellError if something can't be read.
     """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
-    root, paths = locate_inventory(file, start)
+    root, locator = locate_inventory(file, start)
     base_name, description = revisions[0], revisions[0]
     if not base_name:
-        base_name, description = await _find_branch_point(checkouts, root, paths, revisions[1])
+        base_name, description = await _find_branch_point(checkouts, root, locator, revisions[1])
     base, head, branch_warning, origin = await asyncio.gather(
         _check_out(checkouts, root, base_name),
         _check_out(checkouts, root, revisions[1]),
@@ -84,15 +83,20 @@ async def read_local_change(
     if branch_warning:
         tell(f"warning: {branch_warning}")
 
-    # The base comes first, so that a change can't escape its policies with another inventory.
-    path = choose_inventory_path(paths, base.folder, head.folder, root)
-    current, proposed = find_inventory(base.folder, path), find_inventory(head.folder, path)
-    if current is None and proposed is None:
-        # The inventory isn't committed yet, or git ignores it.
-        proposed = find_inventory(root, path)
+    locator = locator.narrow(base.folder, head.folder, root)
+    current = locator.find(base.folder)
+    # If neither revision has the inventory, it isn't committed yet, or git ignores it.
+    head_root = head.folder if current or locator.find(head.folder) else root
+    proposed = locator.find(head_root)
     if file and current is None and proposed is None:
         raise make_missing_inventory_error(file)
-    is_edited = head.revision == WORKTREE and bool(current) and await is_uncommitted(root, path)
+    for warning in locator.list_warnings(head_root):
+        tell(f"warning: {warning}")
+
+    paths = locator.list_paths(head_root, base.folder)
+    is_edited = (
+        head.revision == WORKTREE and bool(current) and await is_uncommitted(root, Path(paths[0]))
+    )
     inventories = read_inventories(
         RepositoryRevision(base.revision, base.folder, current),
         RepositoryRevision(head.revision, head.folder, proposed),
@@ -111,7 +115,7 @@ async def read_local_change(
         base=base.checkout,
         head=head.checkout,
         changes=changes,
-        inventory_path=path.as_posix(),
+        inventory_paths=paths,
         workspace=inventories.head.workspace,
         all_inputs=inventories.make_plan_inputs(base.checkout, head.checkout, changes),
         policies=inventories.merge_policies(),
@@ -144,10 +148,10 @@ def name_version(report: CommitReport, tag: str) -> CommitReport:
     return replace(report, tag=tag, plans=plans)
 
 
-def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, list[Path]]:
+def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, InventoryLocator]:
     """Return the repository's work tree, and the paths in it at which to look for the inventory.
 
-    The default is `inventory.yaml` in the folder `start`, or else at the top of the repository.
+    The default is `foretell.yaml` in the folder `start`, or else at the top of the repository.
     A relative `file` starts there too.
     """
     path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
@@ -158,7 +162,9 @@ def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, lis
     typed = Path(os.path.abspath(folder / start / (file or DEFAULT_FILE)))
     top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
     relative_path = typed.relative_to(top) if top else path.relative_to(root)
-    return root, [relative_path, *([] if file else [Path(DEFAULT_FILE)])]
+    if file:
+        return root, InventoryLocator((relative_path,), is_explicit=True)
+    return root, InventoryLocator((relative_path, Path(DEFAULT_FILE)))
 
 
 async def read_origin(root: Path) -> RepositoryOrigin:
@@ -175,7 +181,7 @@ def make_missing_inventory_error(file: Path) -> InvalidRequest:
 
 
 async def _find_branch_point(
-    checkouts: Checkouts, root: Path, inventory_paths: Sequence[Path], head: str
+    checkouts: Checkouts, root: Path, locator: InventoryLocator, head: str
 ) -> tuple[str, str]:
     """Return the commit at which `head` left the default branch, and its name for people.
 
@@ -183,8 +189,8 @@ async def _find_branch_point(
     """
     configured_branch = None
     with suppress(InvalidRequest):  # it's optional, and problems are reported later
-        inventory = root / choose_inventory_path(inventory_paths, root)
-        configured_branch = load_inventory([inventory]).discovery.branch
+        if inventory := locator.find(root):
+            configured_branch = load_inventory([inventory]).discovery.branch
     tip = "HEAD" if head == WORKTREE else head
     branch = await find_default_branch(root, configured_branch)
     if branch and (merge_base := await find_merge_base(root, branch, tip)):

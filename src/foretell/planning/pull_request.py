@@ -4,10 +4,10 @@ The base is the tip of the target branch, and the head is the result of the merg
 are hostile, so call these functions only in the sandbox.
 """
 
+import filecmp
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from foretell.discovery.revisions import (
     DiscoveredRepository,
@@ -15,10 +15,9 @@ from foretell.discovery.revisions import (
     RepositoryRevision,
     RevisionInventories,
     add_discovered,
-    choose_inventory_path,
     differ_in_more_than_stacks,
     discover_repository,
-    find_inventory,
+    list_load_warnings,
     load_revision,
     pair_listed_inventories,
 )
@@ -27,6 +26,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.locator import InventoryLocator
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Checkout
@@ -57,13 +57,13 @@ _VERBS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELE
 
 @dataclass(frozen=True, slots=True)
 class PullRequestFiles:
-    """The checkouts of a pull request. The inventory is the first of the paths that exists."""
+    """The checkouts of a pull request."""
 
     base: Checkout
     head: Checkout
     changes: Changes
     origin: RepositoryOrigin
-    inventory_paths: Sequence[Path]
+    locator: InventoryLocator
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,25 +84,26 @@ class _Configs:
 def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     """Return what to plan. Raises ForetellError if an inventory is invalid."""
     folders = files.changes.base, files.changes.head
-    path = choose_inventory_path(files.inventory_paths, *folders)
-    base = RepositoryRevision("the target branch", folders[0], find_inventory(folders[0], path))
-    head = RepositoryRevision("the pull request", folders[1], find_inventory(folders[1], path))
+    locator = files.locator.narrow(*folders)
+    base = RepositoryRevision("the target branch", folders[0], locator.find(folders[0]))
+    head = RepositoryRevision("the pull request", folders[1], locator.find(folders[1]))
     current, proposed = load_revision(base), load_revision(head)
 
+    paths = locator.list_paths(head.folder, base.folder)
     inventory_changes = list(_describe_changes(current, proposed))
-    if path.as_posix() in files.changes.files:
+    if not files.changes.files.isdisjoint(paths):
         if not head.inventory:
-            inventory_changes.insert(0, f"{path.as_posix()} deleted")
+            inventory_changes.insert(0, f"{paths[0]} deleted")
         elif not base.inventory:
-            inventory_changes.insert(0, f"{path.as_posix()} added")
-        elif not inventory_changes:
-            inventory_changes.append(f"{path.as_posix()} changed")
+            inventory_changes.insert(0, f"{paths[0]} added")
+        elif not inventory_changes and not _is_pure_rename(files.changes, paths):
+            inventory_changes.append(f"{paths[0]} changed")
 
     # The head's config says what to plan. If the base has another, that is planned too.
     configs = _pair_inventories(files, current, proposed)
     all_inputs = configs.planned.make_plan_inputs(files.base, files.head, files.changes)
     if configs.differ:
-        has_other_changes = files.changes.files != {path.as_posix()}
+        has_other_changes = files.changes.files != set(paths)
         all_inputs = _apply_base_config(
             all_inputs, configs.approved, files, current, has_other_changes
         )
@@ -114,7 +115,8 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         base=files.base,
         head=files.head,
         changes=files.changes,
-        inventory_path=path.as_posix(),
+        inventory_paths=paths,
+        warnings=(*locator.list_warnings(head.folder), *list_load_warnings(proposed, head)),
         workspace=current.workspace,
         all_inputs=all_inputs,
         policies=current.inventory.policies,
@@ -131,6 +133,17 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         inventory_changes=(*weakenings, *inventory_changes),
         approvers=tuple(sorted({*current.approvers, *proposed.approvers})),
     )
+
+
+def _is_pure_rename(changes: Changes, paths: Sequence[str]) -> bool:
+    """Return whether the inventory file gets a new name, and keeps its content."""
+    if len(paths) == 1:
+        return False
+
+    head_file = changes.head / paths[0]
+    base_file = changes.base / paths[1]
+    # A link would move the rules to a path that CODEOWNERS may not protect.
+    return not head_file.is_symlink() and filecmp.cmp(base_file, head_file, shallow=False)
 
 
 def _pair_inventories(

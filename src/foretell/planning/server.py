@@ -7,6 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+import structlog
+
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.agent.errors import limit_attempts, mask_errors
@@ -16,6 +18,7 @@ from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import Checkout, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
@@ -74,6 +77,9 @@ class PullRequestSteps:
             partial(self._find_revisions, plan, settings, workspace.target_branch)
         )
         change = await self._read_change(plan, settings, revisions)
+        for warning in change.warnings:
+            structlog.get_logger().warning("inventory.deprecated", plan_id=plan.id, detail=warning)
+
         names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
         all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
         return all_inputs, RepositoryRecord(settings, revisions, names)
@@ -181,7 +187,9 @@ class PullRequestSteps:
             ]
             changes = await self._checkouts.compare(*fetched)
         origin = self._find_origin(plan, settings)
-        files = PullRequestFiles(*revisions, changes, origin, [Path(settings.inventory)])
+        # Not explicit, because older deployments have stored the former default as their setting.
+        locator = InventoryLocator((Path(settings.inventory),))
+        files = PullRequestFiles(*revisions, changes, origin, locator)
         with reject_expensive_input("finding the deployments of the repository"):
             return await self._tools.isolation.run(read_pull_request, files)
 

@@ -58,7 +58,7 @@ def collect_suggestions(
         return None
 
     text = "\n  ".join(["discovery:", *format_suggestion(merged, max_width=_MAX_WIDTH)])
-    return InventorySuggestions(change.inventory_path, text, is_needed)
+    return InventorySuggestions(change.inventory_paths[0], text, is_needed)
 
 
 def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:

@@ -28,14 +28,14 @@ async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> Non
     for tag, commit in ((BASE_TAG, repository.base), (HEAD_TAG, repository.head)):
         assert await checkouts.resolve(repository.path, tag) == commit
         folder = await checkouts.check_out(repository.path, commit)
-        inventories.append(load_inventory([folder / "inventory.yaml"]).inventory)
+        inventories.append(load_inventory([folder / "foretell.yaml"]).inventory)
     assert inventories[0] == inventories[1]
     assert (len(inventories[0].environments), len(inventories[0].resources)) == (3, 9)
 
 
 async def test_the_servers_inventory_names_the_repository(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
-    file = repository.path / "inventory.yaml"
+    file = repository.path / "foretell.yaml"
     file.write_text(add_repository_fields(file.read_text(), repository.path))
     (agent,) = load_inventory([file]).inventory.agents
     assert agent.config["repoURL"] == str(repository.path)

@@ -68,7 +68,7 @@ def run_import(server: str, *options: str, repo: str = "shop/platform") -> int:
 
 
 def test_the_result_is_a_valid_inventory_without_the_token(server: str, tmp_path: Path) -> None:
-    file = tmp_path / "inventory.yaml"
+    file = tmp_path / "foretell.yaml"
     assert run_import(server, "--workspace", "shop", "-f", str(file)) == 0
     loaded = load_inventory([file])
     assert loaded.workspace == "shop"
@@ -97,8 +97,8 @@ def test_a_clone_of_the_repository_adds_bases_to_the_files_that_a_deployment_rea
     run_git(tmp_path, "remote", "add", "origin", origin)
     commit_files(tmp_path)
     monkeypatch.chdir(tmp_path)
-    assert run_import(server, "-f", "inventory.yaml") == 0
-    _, plain = load_inventory([tmp_path / "inventory.yaml"]).inventory.deployments
+    assert run_import(server, "-f", "foretell.yaml") == 0
+    _, plain = load_inventory([tmp_path / "foretell.yaml"]).inventory.deployments
     assert list(plain.metadata["github/reads"]) == expected
 
 
@@ -110,7 +110,7 @@ def test_an_application_of_an_applicationset_names_it(
         {"kind": "ApplicationSet", "name": "web", "uid": "u-2"}
     ]
     monkeypatch.setattr(f"{__name__}.APPLICATIONS", [generated])
-    file = tmp_path / "inventory.yaml"
+    file = tmp_path / "foretell.yaml"
     assert run_import(server, "-f", str(file)) == 0
     assert [
         resource.metadata["madeBy"] for resource in load_inventory([file]).inventory.resources
@@ -123,7 +123,7 @@ def test_passwords_in_applications_are_a_warning_and_not_shown(
     with_password = make_application("open", "charts/web")
     with_password["spec"]["source"]["helm"] = {"values": "db:\n  password: canary-77ab\n"}
     monkeypatch.setattr(f"{__name__}.APPLICATIONS", [*APPLICATIONS, with_password])
-    assert run_import(server, "-f", str(tmp_path / "inventory.yaml")) == 0
+    assert run_import(server, "-f", str(tmp_path / "foretell.yaml")) == 0
     stderr = capsys.readouterr().err
     assert "plain-text passwords from open." in stderr
     assert "canary" not in stderr

@@ -23,12 +23,12 @@ deployments:
 def test_an_invalid_jq_expression_is_named_with_file_line_and_field(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    path = tmp_path / "inventory.yaml"
+    path = tmp_path / "foretell.yaml"
     path.write_text(INVENTORY % "'.spec['")
     assert run(["inventory", "validate", str(path)]) == 1
     stderr = capsys.readouterr().err
     assert (
-        "inventory.yaml:10: deployments[0].plan.ignore[0].jq[1]: not a jq path expression" in stderr
+        "foretell.yaml:10: deployments[0].plan.ignore[0].jq[1]: not a jq path expression" in stderr
     )
     path.write_text(INVENTORY % ".spec.template")
     assert run(["inventory", "validate", str(path)]) == 0

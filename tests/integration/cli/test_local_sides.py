@@ -40,30 +40,30 @@ async def load_sides(
         Settings(cache_dir=repository.parent / "cache"),
         partial(print, file=sys.stderr),
     )
-    return await read_local_change(repository, Path("inventory.yaml"), (base, head), settings, tell)
+    return await read_local_change(repository, Path("foretell.yaml"), (base, head), settings, tell)
 
 
 async def test_the_first_inventory_also_describes_the_base(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write_files(repository, {"inventory.yaml": INVENTORY})
+    write_files(repository, {"foretell.yaml": INVENTORY})
     sides = await load_sides(repository)
     assert sides.all_inputs[0].base == sides.all_inputs[0].inventory
     assert sides.base.revision != sides.head.revision
-    assert "HEAD has no inventory.yaml" in capsys.readouterr().err
+    assert "HEAD has no foretell.yaml" in capsys.readouterr().err
 
 
 async def test_a_deployment_whose_files_are_only_in_the_head_is_new(repository: Path) -> None:
     write_files(repository, {"charts/api/Chart.yaml": "name: api\n"})
     deployments = "[{name: Web}, {name: Api, jobAgentConfig: {chart: charts/api}}]"
-    write_files(repository, {"inventory.yaml": INVENTORY.replace("[{name: Web}]", deployments)})
+    write_files(repository, {"foretell.yaml": INVENTORY.replace("[{name: Web}]", deployments)})
     assert list_slugs(await load_sides(repository)) == (["web"], ["api", "web"])
 
 
 async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
-    write_files(repository, {"inventory.yaml": INVENTORY})
+    write_files(repository, {"foretell.yaml": INVENTORY})
     commit_files(repository)
-    write_files(repository, {"inventory.yaml": INVENTORY.replace("production", "staging")})
+    write_files(repository, {"foretell.yaml": INVENTORY.replace("production", "staging")})
     (inputs,) = (await load_sides(repository)).all_inputs
     assert inputs.base
     assert inputs.base.environments[0].name == "production"
@@ -71,8 +71,8 @@ async def test_the_base_uses_its_own_inventory(repository: Path) -> None:
 
 
 async def test_an_invalid_config_is_an_error_with_its_line(repository: Path) -> None:
-    write_files(repository, {"inventory.yaml": INVENTORY.replace("chart:", "chrt:")})
-    with pytest.raises(InvalidRequest, match=r"at WORKTREE: .*\n  inventory.yaml:1: .*chrt"):
+    write_files(repository, {"foretell.yaml": INVENTORY.replace("chart:", "chrt:")})
+    with pytest.raises(InvalidRequest, match=r"at WORKTREE: .*\n  foretell.yaml:1: .*chrt"):
         await load_sides(repository)
 
 
@@ -83,9 +83,9 @@ async def test_a_warning_names_the_file_in_the_repository(
     text = INVENTORY.replace(
         "[{name: production}]", f"\n  - name: production\n{unused_environment}"
     )
-    write_files(repository, {"inventory.yaml": text})
+    write_files(repository, {"foretell.yaml": text})
     await load_sides(repository)
-    assert "warning: inventory.yaml:4: environments[1]: no deployment" in capsys.readouterr().err
+    assert "warning: foretell.yaml:4: environments[1]: no deployment" in capsys.readouterr().err
 
 
 async def test_a_missing_inventory_names_the_option(repository: Path) -> None:
@@ -94,14 +94,14 @@ async def test_a_missing_inventory_names_the_option(repository: Path) -> None:
 
 
 async def test_a_repository_without_a_commit_is_an_error(tmp_path: Path) -> None:
-    write_files(tmp_path, {"new/inventory.yaml": INVENTORY})
+    write_files(tmp_path, {"new/foretell.yaml": INVENTORY})
     run_git(tmp_path / "new", "init", "--quiet")
     with pytest.raises(AgentRejected, match="no commits yet"):
         await load_sides(tmp_path / "new")
 
 
 async def test_a_tag_is_shown_by_its_name(repository: Path) -> None:
-    write_files(repository, {"inventory.yaml": INVENTORY})
+    write_files(repository, {"foretell.yaml": INVENTORY})
     commit_files(repository)
     run_git(repository, "tag", "v1.4.0")
     sides = await load_sides(repository, base="v1.4.0")
@@ -114,9 +114,9 @@ async def test_a_note_says_which_version_of_a_changed_policy_is_used(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     policy = "policies: [{name: guard, selector: SELECTOR}]\n"
-    write_files(repository, {"inventory.yaml": INVENTORY + policy.replace("SELECTOR", "'true'")})
+    write_files(repository, {"foretell.yaml": INVENTORY + policy.replace("SELECTOR", "'true'")})
     commit_files(repository)
-    write_files(repository, {"inventory.yaml": INVENTORY + policy.replace("SELECTOR", "'false'")})
+    write_files(repository, {"foretell.yaml": INVENTORY + policy.replace("SELECTOR", "'false'")})
     await load_sides(repository)
     assert "policy guard changed: using the version at HEAD" in capsys.readouterr().err
 
@@ -128,7 +128,7 @@ async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: 
             for name, rego in rego_by_name.items()
         ]
         policy = {"name": "guard", "selector": selector, "rules": rules}
-        write_files(repository, {"inventory.yaml": f"{INVENTORY}policies: [{policy}]\n"})
+        write_files(repository, {"foretell.yaml": f"{INVENTORY}policies: [{policy}]\n"})
 
     write_policy("true", edited="package base", removed="package base")
     commit_files(repository)
@@ -145,7 +145,7 @@ async def test_the_head_can_add_rules_to_a_policy_but_not_weaken_it(repository: 
 async def test_a_warning_says_that_the_base_has_new_commits(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write_files(repository, {"inventory.yaml": INVENTORY})
+    write_files(repository, {"foretell.yaml": INVENTORY})
     commit_files(repository)
     run_git(repository, "branch", "trunk")
     await load_sides(repository, base="trunk")
@@ -200,7 +200,7 @@ async def test_the_inventory_names_the_default_branch_if_git_cannot(repository: 
     add_chart(repository, "api")
     with pytest.raises(InvalidRequest, match=r"cannot find the default branch.*--base"):
         await discover_sides(repository)
-    write_files(repository, {"inventory.yaml": "discovery: {branch: trunk}"})
+    write_files(repository, {"foretell.yaml": "discovery: {branch: trunk}"})
     assert list_slugs(await discover_sides(repository)) == (["web"], ["api", "web"])
 
 
@@ -210,7 +210,7 @@ def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
     repository: Path, options: list[str]
 ) -> None:
     inventory = INVENTORY.replace("helm, config: {chart: charts/", "manifests, config: {path: ")
-    write_files(repository, {"inventory.yaml": inventory})
+    write_files(repository, {"foretell.yaml": inventory})
     write_files(repository, {"web/map.yaml": CONFIG_MAP})
     run_git(repository, "branch", "--move", "main")
     commit_files(repository)
@@ -240,25 +240,25 @@ async def test_a_clone_without_the_merge_base_or_without_commits_says_so(reposit
 
 @pytest.mark.parametrize("head", ["HEAD", WORKTREE])
 async def test_an_inventory_that_git_ignores_is_used(repository: Path, head: str) -> None:
-    write_files(repository, {".gitignore": "inventory.yaml"})
+    write_files(repository, {".gitignore": "foretell.yaml"})
     commit_files(repository)
-    write_files(repository, {"inventory.yaml": INVENTORY.replace("Web", "Shop")})
+    write_files(repository, {"foretell.yaml": INVENTORY.replace("Web", "Shop")})
     assert list_slugs(await load_sides(repository, base="HEAD^", head=head)) == (["shop"], ["shop"])
 
 
 async def test_new_settings_apply_until_they_are_committed(repository: Path) -> None:
-    write_files(repository, {"inventory.yaml": "discovery:"})
+    write_files(repository, {"foretell.yaml": "discovery:"})
     commit_files(repository)
-    write_files(repository, {"inventory.yaml": "discovery: {exclude: [charts]}"})
+    write_files(repository, {"foretell.yaml": "discovery: {exclude: [charts]}"})
     assert list_slugs(await discover_sides(repository, "HEAD")) == ([], [])
     commit_files(repository)
     assert list_slugs(await discover_sides(repository, "HEAD^")) == (["web"], ["web"])
 
 
 async def test_deleting_or_shadowing_the_inventory_keeps_its_policies(repository: Path) -> None:
-    write_files(repository, {"inventory.yaml": "policies: [{name: guard}]"})
+    write_files(repository, {"foretell.yaml": "policies: [{name: guard}]"})
     commit_files(repository)
-    (repository / "inventory.yaml").unlink()
-    write_files(repository, {"charts/inventory.yaml": "discovery:"})
+    (repository / "foretell.yaml").unlink()
+    write_files(repository, {"charts/foretell.yaml": "discovery:"})
     sides = await discover_sides(repository / "charts", "HEAD")
     assert [policy.name for policy in sides.policies] == ["guard"]

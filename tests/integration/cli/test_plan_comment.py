@@ -45,7 +45,7 @@ deployments:
 
 @pytest.fixture(autouse=True)
 def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branches]:
-    branches = Branches(tmp_path / "shop", {"inventory.yaml": INVENTORY}, {"a": ""}, {"b": ""})
+    branches = Branches(tmp_path / "shop", {"foretell.yaml": INVENTORY}, {"a": ""}, {"b": ""})
     monkeypatch.chdir(branches.folder)
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
@@ -121,11 +121,11 @@ async def test_the_same_plan_leaves_the_comment_and_its_approvals_alone(github) 
 
 @pytest.mark.slow
 async def test_without_changes_the_comment_is_only_updated(github, branches) -> None:
-    (branches.folder / "inventory.yaml").write_text(INVENTORY.replace("fail: true", ""))
+    (branches.folder / "foretell.yaml").write_text(INVENTORY.replace("fail: true", ""))
     branches.git("commit", "-am", "repair")
     branches.git("tag", "repaired")
     branches.git("reset", "--hard", "HEAD^")
-    unchanged = LocalPlanOptions(Path("inventory.yaml"), "repaired", "repaired")
+    unchanged = LocalPlanOptions(Path("foretell.yaml"), "repaired", "repaired")
     report = await plan_locally(unchanged, lambda *_: None)
     async with open_pull_request(read_settings(), os.environ) as client:
         await publish_report(client, report, passed=True)
@@ -147,7 +147,7 @@ async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, br
 @pytest.mark.slow
 async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) -> None:
     resources = ", ".join(f"{{identifier: {number}{'x' * 200}}}" for number in range(400))
-    (branches.folder / "inventory.yaml").write_text(
+    (branches.folder / "foretell.yaml").write_text(
         INVENTORY.replace("{identifier: eu-1}", resources)
     )
     assert await run_plan("-d", "web", "--head", "WORKTREE", "-o", "markdown") == 0
@@ -315,7 +315,7 @@ async def test_a_wrong_pipeline_is_explained(
 
 
 async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, branches) -> None:
-    options = LocalPlanOptions(Path("inventory.yaml"), "HEAD", "HEAD", "web")
+    options = LocalPlanOptions(Path("foretell.yaml"), "HEAD", "HEAD", "web")
     report = await plan_locally(options, lambda *_: None)
     file = ChangedFile("main.jsonnet", Coverage.NOT_COVERED, note="Jsonnet")
     report = replace(report, plans=report.plans * 2, files=(file,))

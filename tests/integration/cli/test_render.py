@@ -12,7 +12,7 @@ from tests.support.git import GitRepository
 from tests.support.kubernetes.gitops import CANARY, manifest
 
 FILES = {
-    "inventory.yaml": f"{INVENTORY}ignore: [{{pointers: [/data/mode]}}]",
+    "foretell.yaml": f"{INVENTORY}ignore: [{{pointers: [/data/mode]}}]",
     "cluster/apps.yaml": application("shop") + application("spare"),
     "shop/secret.yaml": manifest("Secret", "db", stringData={"password": CANARY}),
     "shop/config.yaml": manifest("ConfigMap", "../shop", data={"copy": CANARY, "mode": "old"}),

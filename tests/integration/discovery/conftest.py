@@ -10,9 +10,9 @@ from foretell.discovery.revisions import (
     RepositoryOrigin,
     RepositoryRevision,
     RevisionInventories,
-    find_inventory,
     read_inventories,
 )
+from foretell.inventory.locator import InventoryLocator
 from tests.support.discovery import Discover
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import URL
@@ -27,7 +27,7 @@ def discover(tmp_path: Path) -> Discover:
         for name, content in (("base", files), ("head", {**files, **(edits or {})})):
             folder = Path(mkdtemp(dir=tmp_path))
             write_files(folder, content)
-            revisions.append(RepositoryRevision(name, folder, find_inventory(folder)))
+            revisions.append(RepositoryRevision(name, folder, InventoryLocator().find(folder)))
         origin = RepositoryOrigin(url, folder_name="shop")
         return read_inventories(revisions[0], revisions[1], origin, **options)
 

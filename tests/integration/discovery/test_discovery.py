@@ -135,7 +135,7 @@ def test_whether_values_are_shared_is_an_ambiguity_until_it_is_answered(
     if answer is not None:
         layers = [f"/{file}"] * answer + ["values-{{ environment.name }}.yaml"]
         line = {"environments": [last], "valuesFiles": layers}
-        files["inventory.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
+        files["foretell.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
     assert [file in ambiguity.text for ambiguity in found.ambiguities] == (
@@ -212,7 +212,7 @@ def test_a_folder_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) 
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
     (ambiguity,) = discover(FLEET, edits).ambiguities
     assert ambiguity.text.startswith("Do you deploy apps/draft?")
-    answered = discover({**FLEET, "inventory.yaml": "discovery: {include: [apps/draft]}"}, edits)
+    answered = discover({**FLEET, "foretell.yaml": "discovery: {include: [apps/draft]}"}, edits)
     assert ("apps/draft" in list_paths(answered), answered.ambiguities) == (True, ())
 
 
@@ -361,7 +361,7 @@ def test_terraform_is_opt_in(discover: Discover) -> None:
     found = discover(files, {"infra/prod.tfvars": "a = 1"})
     assert (list_paths(found), len(found.ambiguities)) == ([], 1)
     settings = "discovery: {overrides: {infra: {plan: {enabled: true, timeout: 5m}}}}"
-    found = discover(files | {"infra/prod.tfvars": "", "inventory.yaml": settings})
+    found = discover(files | {"infra/prod.tfvars": "", "foretell.yaml": settings})
     assert list_targets(found.head) == {"infra/prod/infra": "infra prod.tfvars"}
 
 
@@ -370,7 +370,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     files = {
         "infra/main.tf": f'provider "aws" {{ profile = {name} }}',
         "infra/prod.tfvars": "",
-        "inventory.yaml": "discovery: {overrides: {infra: {plan: {enabled: true}}}}",
+        "foretell.yaml": "discovery: {overrides: {infra: {plan: {enabled: true}}}}",
     }
     found = discover(files, {"infra/dev.tfvars": ""})
     resources = found.head.inventory.resources
@@ -378,7 +378,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
     is_asked = any("have its state" in item.text for item in found.ambiguities)
     assert is_asked is (expected is None)
-    files["inventory.yaml"] = files["inventory.yaml"].replace(
+    files["foretell.yaml"] = files["foretell.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"
     )
     assert not discover(files, {"infra/dev.tfvars": ""}).ambiguities
@@ -392,7 +392,7 @@ discovery:
   exclude: [overlays/*]
   overrides: {w*: {jobAgentConfig: {namespace: shop}}}
 """
-    found = discover({**CHART, **OVERLAY, "inventory.yaml": inventory})
+    found = discover({**CHART, **OVERLAY, "foretell.yaml": inventory})
     (inputs,) = found.make_plan_inputs(Checkout("a", ""), Checkout("b", ""))
     assert inputs.deployment.job_agent_config == {"namespace": "shop"}
     assert inputs.deployment.plan.compare.mask_names == ("pin",)
@@ -401,13 +401,13 @@ discovery:
 
 
 def test_job_agents_without_deployments_get_a_warning(discover: Discover) -> None:
-    found = discover({**CHART, "inventory.yaml": "jobAgents: [{name: a, type: helm}]"})
+    found = discover({**CHART, "foretell.yaml": "jobAgents: [{name: a, type: helm}]"})
     assert found.notes == ("warning: `jobAgents` has no effect without `deployments`",)
 
 
 def test_a_change_cannot_exclude_itself(discover: Discover) -> None:
-    files = {**CHART, "inventory.yaml": "discovery:"}
-    edits = {"inventory.yaml": "discovery: {exclude: [charts]}"}
+    files = {**CHART, "foretell.yaml": "discovery:"}
+    edits = {"foretell.yaml": "discovery: {exclude: [charts]}"}
     assert list_paths(discover(files, edits)) == ["charts/web"]
     assert list_paths(discover(files, edits, uses_head_settings=True)) == []
 
@@ -416,8 +416,8 @@ def test_a_change_cannot_exclude_itself(discover: Discover) -> None:
 def test_a_switch_between_a_list_and_discovery_is_no_change(
     discover: Discover, base: str, head: str | None
 ) -> None:
-    files = {**CHART, "inventory.yaml": f"{base}policies: [{{name: guard}}]"}
-    found = discover(files, {"inventory.yaml": head})
+    files = {**CHART, "foretell.yaml": f"{base}policies: [{{name: guard}}]"}
+    found = discover(files, {"foretell.yaml": head})
     assert found.base.inventory.deployments == found.head.inventory.deployments
     assert [deployment.slug for deployment in found.head.inventory.deployments] == ["shop"]
     assert [policy.name for policy in found.merge_policies()] == ["guard"]
@@ -434,7 +434,7 @@ def test_links_out_of_the_checkout_are_not_read(discover: Discover, tmp_path: Pa
     links = {"web/a.yaml": outside / "a.yaml", "api": outside, "db/loop.yaml": Path("loop.yaml")}
     assert list_paths(discover(links)) == []
     with pytest.raises(AgentRejected, match="outside"):
-        discover({"inventory.yaml/a.yaml": outside / "a.yaml"})
+        discover({"foretell.yaml/a.yaml": outside / "a.yaml"})
 
 
 def test_a_hostile_name_is_only_data(discover: Discover) -> None:
@@ -544,7 +544,7 @@ def test_terragrunt_units_are_opt_in_and_their_modules_are_not_stacks(discover: 
         "aws/vpc/main.tf": 'provider "aws" {}',
         "aws/cart/main.tf": 'provider "aws" {}',
     }
-    enabled = {"inventory.yaml": 'discovery: {overrides: {"*": {plan: {enabled: true}}}}'}
+    enabled = {"foretell.yaml": 'discovery: {overrides: {"*": {plan: {enabled: true}}}}'}
 
     assert list_targets(discover(files | enabled).head) == {
         "vpc/prod/eu-west-1": "live/prod/eu-west-1/vpc",
@@ -564,14 +564,14 @@ def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover)
         "terraform/qa/terraform": "terraform/qa",
     }
     files = {f"{folder}/main.tf": 'provider "aws" {}' for folder in names.values()}
-    files["inventory.yaml"] = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
+    files["foretell.yaml"] = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 
     assert (list_targets(discover(files).head), discover(files).notes) == (names, ())
 
 
 def test_a_stack_that_becomes_a_unit_stays_the_same_target(discover: Discover) -> None:
     files = {
-        "inventory.yaml": 'discovery: {overrides: {"*": {plan: {enabled: true}}}}',
+        "foretell.yaml": 'discovery: {overrides: {"*": {plan: {enabled: true}}}}',
         "live/prod/vpc/main.tf": 'terraform {\n  backend "s3" {\n    key = "vpc"\n  }\n}',
     }
 
@@ -619,7 +619,7 @@ def test_yaml_files_can_be_written_as_json(discover: Discover) -> None:
 @pytest.mark.parametrize("setting", ["exclude: [PATTERN]", "apps: {paths: {PATTERN: []}}"])
 def test_a_star_does_not_leave_out_deeper_directories(discover: Discover, setting: str) -> None:
     files = dict.fromkeys(("apps/load-test/a.yaml", "apps/prod/speed-test/a.yaml"), DEPLOYMENT)
-    files["inventory.yaml"] = f"discovery: {{{setting.replace('PATTERN', 'apps/*-test')}}}"
+    files["foretell.yaml"] = f"discovery: {{{setting.replace('PATTERN', 'apps/*-test')}}}"
 
     assert list_paths(discover(files)) == ["apps/prod/speed-test"]
 

@@ -33,7 +33,7 @@ FILES = {
     "components/shutter/main.tf": BACKEND,
     "environments/dev.tfvars": SIZE,
     "environments/prod.tfvars": SIZE,
-    "inventory.yaml": LIST,
+    "foretell.yaml": LIST,
 }
 
 
@@ -72,7 +72,7 @@ def test_a_folder_and_an_environment_can_have_their_own_options(discover: Discov
         vars: {env: "{{ environment.name | upper }}"}
 """
     inventory = LIST.replace("      components/shutter: [dev]\n", line)
-    config = read_configs(discover(FILES | {"inventory.yaml": inventory}).head)["shutter/prod"]
+    config = read_configs(discover(FILES | {"foretell.yaml": inventory}).head)["shutter/prod"]
     assert config["backendConfig"] == {"bucket": "eu", "key": "prod/shutter"}
     assert (config["files"], config["vars"]) == ([], ["env=PROD"])
 
@@ -91,19 +91,19 @@ def test_an_invalid_list_says_what_is_wrong(
     discover: Discover, old: str, new: str, message: str
 ) -> None:
     with pytest.raises(InvalidRequest, match=message):
-        discover(FILES, {"inventory.yaml": LIST.replace(old, new)})
+        discover(FILES, {"foretell.yaml": LIST.replace(old, new)})
 
 
 def test_missing_paths_are_warnings(discover: Discover) -> None:
     inventory = LIST.replace('"/environments', '"environments') + "      typo: [dev]\n"
-    notes = "\n".join(discover(FILES | {"inventory.yaml": inventory}).notes)
+    notes = "\n".join(discover(FILES | {"foretell.yaml": inventory}).notes)
     assert "typo has no Terraform code" in notes
     assert "components/shutter/environments/dev.tfvars doesn't exist" in notes
 
 
 def test_environments_with_one_state_are_an_ambiguity(discover: Discover) -> None:
     inventory = LIST.replace("{{ environment.name }}/{{", "{{")
-    guesses = read_guesses(discover(FILES | {"inventory.yaml": inventory}).head)
+    guesses = read_guesses(discover(FILES | {"foretell.yaml": inventory}).head)
     assert "Where does each of dev, prod have its state?" in guesses["gateway/dev"].ambiguity
 
 
@@ -115,20 +115,20 @@ def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover:
     assert not discover(files, {"components/gateway/new.tf": "# new"}).ambiguities
     text = join_ambiguities(discover(files, {"modules/a/main.tf": "# changed"}))
     assert "`components/dns: [dev, prod]`" in text
-    files["inventory.yaml"] += "      components/dns: []\n"
+    files["foretell.yaml"] += "      components/dns: []\n"
     assert not discover(files, {"modules/a/main.tf": "# changed"}).ambiguities
 
 
 def test_a_change_can_add_an_environment_but_no_variable(discover: Discover) -> None:
     inventory = LIST.replace("[dev]", "[dev, qa]").replace("PROD_ROLE", "ADMIN_ROLE")
-    inventories = discover(FILES, {"inventory.yaml": inventory, "environments/qa.tfvars": SIZE})
+    inventories = discover(FILES, {"foretell.yaml": inventory, "environments/qa.tfvars": SIZE})
     added = read_configs(inventories.head).keys() - read_configs(inventories.base).keys()
     assert added == {"shutter/qa"}
     assert "ADMIN_ROLE" not in repr(inventories.head.inventory.deployments)
 
 
 def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> None:
-    edits: dict[str, Any] = {"inventory.yaml": LIST.replace("[dev, prod]", "[dev]")}
+    edits: dict[str, Any] = {"foretell.yaml": LIST.replace("[dev, prod]", "[dev]")}
     assert read_guesses(discover(FILES, edits).head)["gateway/prod"].ambiguity_if_no_state
     edits["environments/prod.tfvars"] = None
     assert "gateway/prod" not in read_configs(discover(FILES, edits).head)
@@ -139,7 +139,7 @@ def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> 
 
 def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> None:
     renamed = "[dev, {name: lab, backendConfig: {key: prod/gateway}}]"
-    head = discover(FILES, {"inventory.yaml": LIST.replace("[dev, prod]", renamed)}).head
+    head = discover(FILES, {"foretell.yaml": LIST.replace("[dev, prod]", renamed)}).head
     assert read_configs(head).keys() == {"gateway/dev", "gateway/prod", "shutter/dev"}
 
 
@@ -157,7 +157,7 @@ def test_credentials_go_only_to_the_folders_that_the_base_has_in_their_environme
     discover: Discover, edits: dict[str, str], is_denied: bool
 ) -> None:
     files = {"live/prod/db/main.tf": BACKEND, "tools/main.tf": BACKEND}
-    files["inventory.yaml"] = GUESSES_WITH_ROLE
+    files["foretell.yaml"] = GUESSES_WITH_ROLE
     guesses = read_guesses(discover(files, edits).head).values()
     assert any("the credentials of prod" in item.ambiguity for item in guesses) is is_denied
     assert not discover(files, edits, uses_head_settings=True).newcomers
@@ -171,18 +171,18 @@ def test_a_glob_of_the_base_gives_credentials_to_a_new_folder(
 ) -> None:
     edits = {
         "components/new/main.tf": BACKEND,
-        "inventory.yaml": f"{LIST}{line}      components/new: [prod]\n",
+        "foretell.yaml": f"{LIST}{line}      components/new: [prod]\n",
     }
-    inventories = discover(FILES | {"inventory.yaml": LIST + line}, edits)
+    inventories = discover(FILES | {"foretell.yaml": LIST + line}, edits)
     assert bool(read_guesses(inventories.head)["new/prod"].ambiguity) is is_denied
 
 
 def test_an_ambiguity_shows_the_line_that_answers_it(discover: Discover) -> None:
     code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
-    files = {"db/main.tf": code, "inventory.yaml": GUESSES_WITH_ROLE}
+    files = {"db/main.tf": code, "foretell.yaml": GUESSES_WITH_ROLE}
     text = join_ambiguities(discover(files, {"db/new.tf": "# new"}))
     line = text.rpartition("correct this line: ")[2].strip("`")
-    files["inventory.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
+    files["foretell.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
     answered = discover(files, {"db/new.tf": "# new"})
     assert not answered.ambiguities
     assert {item["workspace"] for item in read_configs(answered.head).values()} == {"prod", None}
@@ -195,7 +195,7 @@ def test_a_change_of_a_module_says_how_to_turn_terraform_on(discover: Discover) 
 
 @pytest.mark.parametrize("folder", [".bootstrap", "services/archive"])
 def test_a_root_module_in_a_skipped_folder_is_an_ambiguity(discover: Discover, folder: str) -> None:
-    files = {f"{folder}/main.tf": BACKEND, "inventory.yaml": GUESSES_WITH_ROLE}
+    files = {f"{folder}/main.tf": BACKEND, "foretell.yaml": GUESSES_WITH_ROLE}
     assert folder in join_ambiguities(discover(files, {f"{folder}/new.tf": "# new"}))
 
 
@@ -232,7 +232,7 @@ def test_a_generated_inventory_leaves_out_ambiguous_stacks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     shared_state = LIST.replace("{{ environment.name }}/{{", "{{")
-    write_files(tmp_path, FILES | {"inventory.yaml": shared_state})
+    write_files(tmp_path, FILES | {"foretell.yaml": shared_state})
     run_git(tmp_path, "init")
     monkeypatch.chdir(tmp_path)
 

@@ -28,7 +28,7 @@ spec: {defaultBackend: {service: {name: cart}}}
 
 
 FILES = {
-    "inventory.yaml": INVENTORY,
+    "foretell.yaml": INVENTORY,
     "cluster/apps.yaml": "".join(map(application, ("shop", "routes", "spare"))),
     "shop/service.yaml": SERVICE,
     "shop/config.yaml": manifest("ConfigMap", "shop"),
@@ -69,7 +69,7 @@ def test_move_to_another_application_breaks_no_reference(
 def test_only_targets_with_equal_configs_share_their_checks(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Path("inventory.yaml").write_text(
+    Path("foretell.yaml").write_text(
         INVENTORY.replace("path: cluster", 'path: "{{ resource.name }}"').replace(
             "{identifier: eu-1}",
             "{identifier: a, name: shop}, {identifier: b, name: shop}, {identifier: spare}",
@@ -118,20 +118,20 @@ def test_argo_cd_applies_client_side(capsys: pytest.CaptureFixture[str]) -> None
 
 
 def test_pull_request_cannot_turn_off_its_own_check(capsys: pytest.CaptureFixture[str]) -> None:
-    Path("inventory.yaml").write_text(INVENTORY + "checks: {immutable-field: off}\n")
+    Path("foretell.yaml").write_text(INVENTORY + "checks: {immutable-field: off}\n")
     Path("shop/service.yaml").write_text(SERVICE.replace("10.0.0.1", "10.0.0.2"))
     assert plan(capsys) == (3, ["shop: fails immutable-field Service/store/cart"])
 
 
 def test_inventory_changes_a_severity(capsys: pytest.CaptureFixture[str]) -> None:
-    Path("inventory.yaml").write_text(INVENTORY + "checks: {missing-object: fails, restart: off}\n")
+    Path("foretell.yaml").write_text(INVENTORY + "checks: {missing-object: fails, restart: off}\n")
     run_git(Path(), "commit", "-am", "Be strict")
     Path("shop/service.yaml").unlink()
     assert plan(capsys) == (3, ["shop: fails missing-object Ingress/store/edge"])
 
 
 def test_unknown_check_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
-    Path("inventory.yaml").write_text(INVENTORY + "checks: {restarts: off}\n")
+    Path("foretell.yaml").write_text(INVENTORY + "checks: {restarts: off}\n")
     assert run(["plan", "--local", "--base", "HEAD"]) == 1
     message = "checks.restarts: no check has this name; did you mean 'restart'?"
     assert message in capsys.readouterr().err

@@ -53,7 +53,7 @@ class FlagsRenderer(FileRenderer[FlagsFile]):
 @pytest.fixture(autouse=True)
 def repository(work_tree: GitRepository) -> Iterator[None]:
     files = {"web.flags": "beta=off", "api.flags": "beta=off", "old.flags": "beta=off"}
-    files["inventory.yaml"] = "discovery: {exclude: [old.flags]}"
+    files["foretell.yaml"] = "discovery: {exclude: [old.flags]}"
     work_tree.commit(files)
     renderers.RENDERERS.append(FlagsRenderer())
     yield

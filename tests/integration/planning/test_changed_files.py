@@ -10,7 +10,7 @@ from tests.support.git import GitRepository, run_git
 
 SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: %s}\n"
 FILES = {
-    "inventory.yaml": """
+    "foretell.yaml": """
 jobAgents: [{name: manifests, type: manifests}]
 environments: [{name: production}]
 resources: [{identifier: eu-1}]
@@ -45,13 +45,13 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
 def test_each_file_has_a_coverage(capsys: pytest.CaptureFixture[str]) -> None:
     Path("web/service.yaml").write_text(SERVICE % "shop")
     Path("api/service.yaml").write_text(SERVICE % "gateway")
-    Path("inventory.yaml").write_text(FILES["inventory.yaml"] + "# a comment\n")
+    Path("foretell.yaml").write_text(FILES["foretell.yaml"] + "# a comment\n")
     Path("live/terragrunt.hcl").unlink()
     assert plan("-d", "web", "-o", "json") == 2
     files = json.loads(capsys.readouterr().out)["changedFiles"]
     assert {file["path"]: file["coverage"] for file in files} == {
         "api/service.yaml": "other-deployment",
-        "inventory.yaml": "configuration",
+        "foretell.yaml": "configuration",
         "live/terragrunt.hcl": "not-covered",
         "web/service.yaml": "planned",
     }

@@ -29,7 +29,7 @@ policies:
 
 
 def commit(folder: Path, text: str) -> None:
-    commit_files(folder, {"inventory.yaml": text})
+    commit_files(folder, {"foretell.yaml": text})
 
 
 @pytest.mark.slow
@@ -48,13 +48,13 @@ def test_a_local_plan_uses_the_rules_of_both_revisions(
     commit(repository, INVENTORY + POLICY)
     assert run(["plan", "--local"]) == 3
     assert "`never`: not on Fridays" in capsys.readouterr().out
-    (repository / "inventory.yaml").write_text(INVENTORY)
+    (repository / "foretell.yaml").write_text(INVENTORY)
     assert run(["plan", "--local"]) == 3, "a rule still applies to the change that removes it"
     commit(repository, INVENTORY)
     capsys.readouterr()
     assert run(["plan", "--local"]) == 0
     assert "not on Fridays" not in capsys.readouterr().out
-    (repository / "inventory.yaml").write_text(INVENTORY + POLICY)
+    (repository / "foretell.yaml").write_text(INVENTORY + POLICY)
     assert run(["plan", "--local"]) == 3, "a rule already applies to the change that adds it"
     assert structlog.is_configured(), (
         "structlog's default configuration prints every local variable"

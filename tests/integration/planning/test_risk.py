@@ -51,7 +51,7 @@ def edit(*replacements: tuple[str, str]) -> Files:
 
 @pytest.fixture
 def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[Assess]:
-    files = {"inventory.yaml": INVENTORY, "cluster/web.yaml": WEB}
+    files = {"foretell.yaml": INVENTORY, "cluster/web.yaml": WEB}
     branches = Branches(tmp_path / "shop", files, {}, {"a": ""})
     monkeypatch.chdir(branches.folder)
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
@@ -91,7 +91,7 @@ def test_each_changed_file_counts(assess: Assess) -> None:
     assert assess({"docs/a.md": "a", "cluster/web.yaml": f"# web\n{WEB}"}) == "none"
     for path in ("main.go", "CODEOWNERS", ".github/workflows/a.md", "cluster/Taskfile.yml"):
         assert assess({**edit(), path: "# a"}) == "review", path
-    assert assess({"inventory.yaml": f"{INVENTORY}# a"}) == "review"
+    assert assess({"foretell.yaml": f"{INVENTORY}# a"}) == "review"
     assert assess({**edit(), "compose.yaml": "services: {}"}) == "review"
     assert assess({**edit(), "values-eu.yaml": "replicas: 2"}) == "unknown"
     assert assess({"cluster/web.yaml": "{"}) == "blocked"
@@ -148,7 +148,7 @@ def test_a_deployer_that_is_not_rendered_needs_review(assess: Assess) -> None:
         return {"cluster/release.yaml": manifest("HelmRelease", "web", chart=chart)}
 
     unfollowed = INVENTORY.replace("path: cluster", "path: cluster, follow: false")
-    write_files(Path(), {**release("1.2.3"), "inventory.yaml": unfollowed})
+    write_files(Path(), {**release("1.2.3"), "foretell.yaml": unfollowed})
     run_git(Path(), "add", ".")
     run_git(Path(), "commit", "-m", "release")
     assert assess({**edit(), **release("1.2.4")}) == "review"

@@ -86,8 +86,8 @@ def test_check_lists_the_targets_of_policies(
 ) -> None:
     (tmp_path / "rule.rego").write_text(RULE)
     inventory = INVENTORY.replace("jobAgents: [", f"jobAgents: [{second_agent}")
-    (tmp_path / "inventory.yaml").write_text(inventory)
-    assert run(["policy", "check", str(tmp_path / "inventory.yaml")]) == 0
+    (tmp_path / "foretell.yaml").write_text(inventory)
+    assert run(["policy", "check", str(tmp_path / "foretell.yaml")]) == 0
     assert capsys.readouterr().out.splitlines() == [
         "1 rule is valid",
         "policy guard: 2 of 4 targets (web on production / eu-1, web on production / eu-2)",
@@ -124,7 +124,7 @@ def test_check_of_an_inventory_reads_only_the_rules_that_it_uses(
 ) -> None:
     (tmp_path / "rule.rego").write_text(RULE)
     (tmp_path / "draft.rego").write_text("no rego")
-    (tmp_path / "inventory.yaml").write_text(INVENTORY)
+    (tmp_path / "foretell.yaml").write_text(INVENTORY)
     assert run(["policy", "check", str(tmp_path)]) == 0
     assert capsys.readouterr().out.startswith("1 rule is valid\npolicy guard: ")
 

@@ -83,7 +83,7 @@ async def test_eval_uses_the_selectors_of_an_inventory(
     harness: PolicyHarness, server: None, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     plan = await plan_targets(harness, **{"eu-1": True, "us-1": True})
-    inventory = tmp_path / "inventory.yaml"
+    inventory = tmp_path / "foretell.yaml"
     inventory.write_text(
         "policies: [{name: p, selector: 'resource.identifier == \"eu-1\"', rules: "
         "[{planValidationOpa: {name: r, file: r.rego, enforcement: advisory}}]}]"

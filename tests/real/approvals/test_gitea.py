@@ -70,7 +70,7 @@ def create_stacks(stacks: StackRepository, programs: dict[str, Path]) -> dict[st
         (wrappers / environment).write_text(WRAPPER.format(program=program, journal=journal))
         (wrappers / environment).chmod(0o755)
     files = {name: (stacks.folder / name).read_text() for name in stacks.git("ls-files").split()}
-    files["inventory.yaml"] += POLICY
+    files["foretell.yaml"] += POLICY
     return {**files, ".gitea/workflows/plan.yml": WORKFLOW}
 
 

@@ -247,7 +247,7 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
     stacks = shop.stacks
     stacks.git("switch", "main")
     stacks.git("rm", "-rq", "live/dev/database", "live/dev/app")
-    stacks.replace("inventory.yaml", "{name: database}, {name: app}, ", "")
+    stacks.replace("foretell.yaml", "{name: database}, {name: app}, ", "")
     stacks.commit()  # after a rebase, the parent of the last commit lacks the stacks too
     github.open(3)
     github.merge(3, "--ff-only")
@@ -312,8 +312,8 @@ def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
         backend = f'terraform {{\n  backend "local" {{ path = "{stacks.states}/{name}/a" }}\n}}\n'
         stacks.write(f"live/{name}/dns/main.tf", backend + OLD_FIREWALL)
         stacks.apply(shop.program, name, ["dns"])
-    stacks.replace("inventory.yaml", "{name: dev}", "{name: west}, {name: east}")
-    stacks.replace("inventory.yaml", "{name: network}, {name: database}, {name: app}, ", "")
+    stacks.replace("foretell.yaml", "{name: dev}", "{name: west}, {name: east}")
+    stacks.replace("foretell.yaml", "{name: network}, {name: database}, {name: app}, ", "")
     github.push()
     for number in (1, 2):
         for name in ("west", "east"):
@@ -336,10 +336,10 @@ def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_fr
     shop: Shop, github: GithubShop, monkeypatch
 ) -> None:
     stacks, plans = shop.stacks, shop.stacks.folder.parent / "plans"
-    shop.append("inventory.yaml", GUARD)
+    shop.append("foretell.yaml", GUARD)
     github.push()
     stacks.add_environment("prod")
-    stacks.replace("inventory.yaml", "{name: dev}", "{name: dev}, {name: prod}")
+    stacks.replace("foretell.yaml", "{name: dev}", "{name: dev}, {name: prod}")
     for output in ("subnet", "phrase"):
         network = "live/prod/network/main.tf"
         stacks.replace(network, f"module.network.{output}", '"canary-Zq81-subnet"')
@@ -386,7 +386,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
     shop.setenv("FORETELL_TERRAFORM", str(real_program("terraform")))
     stacks, fifo = shop.stacks, shop.stacks.folder.parent / "started"
     stacks.git("rm", "-rq", "live", "modules")
-    stacks.write("inventory.yaml", DISCOVERY)
+    stacks.write("foretell.yaml", DISCOVERY)
     stacks.write(DNS, BACKEND.replace("STATES", str(stacks.states)))
     base = stacks.commit()
     stacks.git("update-ref", "refs/remotes/origin/main", base)
@@ -430,7 +430,7 @@ def use_only_dns(shop: Shop, inventory: str, code: str) -> None:
     """Replace all stacks with one, whose states are outside of the repository."""
     stacks = shop.stacks
     stacks.git("rm", "-rq", "live", "modules")
-    stacks.write("inventory.yaml", inventory)
+    stacks.write("foretell.yaml", inventory)
     paths = f'path = "{stacks.states}/default"\n    workspace_dir'
     backend = BACKEND.replace("workspace_dir", paths).replace("STATES", str(stacks.states))
     stacks.write(DNS, backend + code)
@@ -461,7 +461,7 @@ def test_an_approval_covers_the_values_of_variables(
     github.push()
     shop.append(DNS, LEVEL)
     github.open(1)
-    stacks.replace("inventory.yaml", "read", "admin")
+    stacks.replace("foretell.yaml", "read", "admin")
     github.push()
     github.merge(1)
     assert "1 to approve" in shop.run("apply", 2)
@@ -492,7 +492,7 @@ def test_a_new_folder_cannot_get_the_role_of_production(
     use_only_dns(shop, GUESSES_WITH_ROLE, "")
     github.push()
     shop.setenv("PROD_ROLE", "role")
-    shop.stacks.write("inventory.yaml", GUESSES_WITH_ROLE + addition)
+    shop.stacks.write("foretell.yaml", GUESSES_WITH_ROLE + addition)
     code = 'variable "role" {}\nresource "terraform_data" "stolen" { input = var.role }'
     shop.stacks.write("playground/prod/main.tf", BACKEND + code)
     github.open(1)
@@ -647,7 +647,7 @@ def test_moving_a_stack_does_not_escape_its_approvers(shop: Shop, github: Github
     github.push()
     shop.append(DNS, OLD_FIREWALL)
     shop.stacks.git("mv", "live/dev/dns", "live/toy")
-    shop.stacks.write("inventory.yaml", "discovery: {stacks: {paths: {live/toy: [dev]}}}")
+    shop.stacks.write("foretell.yaml", "discovery: {stacks: {paths: {live/toy: [dev]}}}")
     assert "warning: approvers of prod weakened" in shop.run("plan --base HEAD")
     github.open(1)
     assert "approvers of prod weakened" in github.read(1)[0]
@@ -670,7 +670,7 @@ def test_moving_a_stack_does_not_escape_its_approvers(shop: Shop, github: Github
 def test_a_plan_rejects_approvers_without_a_stack(shop: Shop, github: GithubShop) -> None:
     use_only_dns(shop, PROTECTED, "")
     github.push()
-    shop.stacks.replace("inventory.yaml", "{prod:", "{prd:")
+    shop.stacks.replace("foretell.yaml", "{prod:", "{prd:")
     github.open(1, is_planned=False)
     shop.stacks.git("switch", "-q", "pull-1")
 

@@ -82,7 +82,7 @@ def test_a_rollback_survives_every_later_job(
     backup = state.read_text()
     files = {
         ".gitea/workflows/plan.yml": WORKFLOW,
-        "inventory.yaml": INVENTORY,
+        "foretell.yaml": INVENTORY,
         "db/backend.tf": BACKEND.replace("STATE", str(state)),
         "db/main.tf": OLD,
     }

@@ -142,9 +142,7 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     config = {"bin": str(program), "env": list(variables)}
     override = {"plan": {"enabled": True}, "jobAgentConfig": config}
     files = {f"shop/{name}": text for name, text in stack.items()}
-    files["inventory.yaml"] = json.dumps(
-        {"discovery": {"overrides": {"agent:terraform": override}}}
-    )
+    files["foretell.yaml"] = json.dumps({"discovery": {"overrides": {"agent:terraform": override}}})
     repository = gitea.create_repository(tmp_path, files | {".gitea/workflows/plan.yml": WORKFLOW})
     repository.add_writer(REVIEWER)
     repository.take_job()  # of the first commit

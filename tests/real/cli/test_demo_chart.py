@@ -34,7 +34,7 @@ async def build_sides(repository: DemoRepository, revision: str, cache: Path) ->
     checkouts = Checkouts(cache)
     sha = await checkouts.resolve(repository.path, revision)
     folder = await checkouts.check_out(repository.path, sha)
-    inventory: Inventory = load_inventory([folder / "inventory.yaml"]).inventory
+    inventory: Inventory = load_inventory([folder / "foretell.yaml"]).inventory
     (deployment,) = inventory.deployments
     builder = SideBuilder(deployment, MATCHER, Checkout(str(repository.path), revision))
     targets = select_targets(

@@ -148,7 +148,7 @@ async def test_an_edit_behind_a_value_from_ci_is_unknown_until_it_is_configured(
     shop: Shop, values: str, risk: str
 ) -> None:
     line = f"chart: {{environments: [prod], values: {values}}}"
-    files = workflow("stage") | {"inventory.yaml": f"discovery: {{apps: {{paths: {{{line}}}}}}}"}
+    files = workflow("stage") | {"foretell.yaml": f"discovery: {{apps: {{paths: {{{line}}}}}}}"}
 
     result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
 

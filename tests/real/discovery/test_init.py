@@ -38,7 +38,7 @@ def test_init_writes_ambiguities_that_can_be_answered_by_removing_comment_signs(
         True,
         True,
     )
-    inventory = Path("inventory.yaml")
+    inventory = Path("foretell.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
     assert '"title":"Foretell inventory"' in Path(schema).read_text()
@@ -59,7 +59,7 @@ def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
     report, _ = plan(capsys).split("<details>\n<summary>About this plan")
     assert run(["inventory", "discover", "--output=yaml"]) == 0
-    write_files(Path(), {"inventory.yaml": capsys.readouterr().out})
+    write_files(Path(), {"foretell.yaml": capsys.readouterr().out})
     assert "+  replicas: 2" in report
     assert plan(capsys).startswith(report)
 
@@ -67,7 +67,7 @@ def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
 def test_policy_check_lists_the_discovered_targets(real_program, monkeypatch, capsys) -> None:
     monkeypatch.setenv("FORETELL_OPA", str(real_program("opa")))
     policy = "policies: [{name: guard, selector: 'environment.name == \"production\"'}]"
-    commit_files(Path(), CHART | OVERLAY | {"inventory.yaml": policy}, tag="first")
+    commit_files(Path(), CHART | OVERLAY | {"foretell.yaml": policy}, tag="first")
     assert run(["policy", "check"]) == 0
     assert "policy guard: 1 of 2 targets" in capsys.readouterr().out
 
@@ -83,12 +83,12 @@ def test_the_first_plan_shows_the_latest_change_or_uncommitted_ones(capsys) -> N
 
 
 def test_init_fails_if_the_inventory_exists_or_nothing_is_found(capsys) -> None:
-    commit_files(Path(), {"inventory.yaml": "hosts: []"}, tag="first")
+    commit_files(Path(), {"foretell.yaml": "hosts: []"}, tag="first")
     assert run(["init"]) == run(["init", "--force"]) == 1
     errors = capsys.readouterr().err
     assert "already exists" in errors
     assert "found no chart" in errors
-    assert Path("inventory.yaml").read_text() == "hosts: []"
+    assert Path("foretell.yaml").read_text() == "hosts: []"
 
 
 @pytest.mark.parametrize("url", [URL, "git@git.example.test/acme/fleet"])
@@ -110,7 +110,7 @@ def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, cap
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:
-    commit_files(Path(), OVERLAY | {".gitignore": "inventory.yaml"}, tag="first")
+    commit_files(Path(), OVERLAY | {".gitignore": "foretell.yaml"}, tag="first")
     commit_files(Path(), SCALED, tag="second")
     assert run(["init"]) == 0
     assert "+  replicas: 2" in plan(capsys, "--local", "--base=HEAD^", "--head=HEAD")
@@ -129,7 +129,7 @@ def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
             "resources": resources,
             "deployments": [{"name": "shop"}],
         }
-        return {"inventory.yaml": yaml.safe_dump(inventory)}
+        return {"foretell.yaml": yaml.safe_dump(inventory)}
 
     def plan_with(*names: str) -> str:
         write_files(Path(), make_inventory(*names))

@@ -48,7 +48,7 @@ async def test_production_is_planned_although_staging_includes_it(shop: Shop) ->
 
 async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> None:
     files = {
-        "inventory.yaml": "discovery: {apps: {paths: {k8s: [prod]}}}",
+        "foretell.yaml": "discovery: {apps: {paths: {k8s: [prod]}}}",
         "k8s/web.yaml": DEPLOYMENT,
         "k8s/vendor/db.yaml": DEPLOYMENT.replace("web", "db"),
     }
@@ -121,7 +121,7 @@ async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: S
     assert "```yaml" not in result.comment
 
 
-@pytest.mark.parametrize("inventory", [{}, {"inventory.yaml": MANDATORY_RULE}], ids=["", "rule"])
+@pytest.mark.parametrize("inventory", [{}, {"foretell.yaml": MANDATORY_RULE}], ids=["", "rule"])
 async def test_a_base_that_changes_only_on_its_own_needs_review(
     shop: Shop, database: str, inventory: dict[str, str]
 ) -> None:
@@ -143,7 +143,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
 async def test_the_inventory_can_establish_that_a_base_is_only_a_base(
     shop: Shop, settings: str
 ) -> None:
-    files = TWO_OVERLAYS | {"inventory.yaml": f"discovery: {{{settings}}}"}
+    files = TWO_OVERLAYS | {"foretell.yaml": f"discovery: {{{settings}}}"}
 
     assert (await shop.plan(files, OVERRIDDEN_EDIT)).risk == "none"
 

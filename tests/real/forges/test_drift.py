@@ -64,7 +64,7 @@ def started(
     stacks = {"network/main.tf": NETWORK, "database/main.tf": DATABASE}
     files = {name: text.replace("STATES", str(tmp_path)) for name, text in stacks.items()}
     workflow = {".gitea/workflows/plan.yml": read_documented_workflow("Terraform")}
-    repository = gitea.create_repository(tmp_path, {"inventory.yaml": INVENTORY} | workflow | files)
+    repository = gitea.create_repository(tmp_path, {"foretell.yaml": INVENTORY} | workflow | files)
     job, tofu = repository.take_job(), str(real_program("tofu"))
     secrets = {"TF_VAR_password": CANARY, "FORETELL_PLAN_KEY": PLAN_KEY, "FORETELL_TERRAFORM": tofu}
     job.variables |= secrets

@@ -48,7 +48,7 @@ def repository(
     gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path, monkeypatch
 ) -> GiteaRepository:
     monkeypatch.setenv("PATH", str(real_program("opa").parent), prepend=":")
-    return gitea.create_repository(tmp_path, {"inventory.yaml": INVENTORY, **paint("green")})
+    return gitea.create_repository(tmp_path, {"foretell.yaml": INVENTORY, **paint("green")})
 
 
 @pytest.fixture

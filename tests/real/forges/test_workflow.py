@@ -26,7 +26,7 @@ def test_the_action_chooses_the_command_for_each_event(
     state = tmp_path / "infra.tfstate"
     files = {
         ".gitea/workflows/plan.yml": read_documented_workflow("Terraform"),
-        "inventory.yaml": INVENTORY,
+        "foretell.yaml": INVENTORY,
         "infra/backend.tf": f'terraform {{\n backend "local" {{ path = "{state}" }}\n}}\n',
     }
     repository = gitea.create_repository(tmp_path, files)

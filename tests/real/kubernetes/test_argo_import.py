@@ -89,7 +89,7 @@ def run_plan(
 def test_every_application_becomes_a_target(
     argo_cd: ArgoCd, repository: Repository, tmp_path: Path
 ) -> None:
-    file = tmp_path / "inventory.yaml"
+    file = tmp_path / "foretell.yaml"
     flags = ["--argocd", argo_cd.address, "--repo", repository.address, "-f", str(file)]
     assert run(["inventory", "import", "argo-cd", *flags]) == 0
     assert run(["inventory", "validate", str(file)]) == 0

@@ -64,7 +64,7 @@ def plan(shop: Shop, database: str) -> Plan:
         A pipeline and a server must agree on them.
         """
         files = {**APP, **files}
-        policies = yaml.safe_load(files["inventory.yaml"]).get("policies", ())
+        policies = yaml.safe_load(files["foretell.yaml"]).get("policies", ())
         run = asyncio.run(plan_in_both(shop, database, shop.propose(files, edits), policies))
         assert_absent(CANARY, run.text)
         assert not run.plans[0]["ambiguities"]
@@ -205,7 +205,7 @@ def test_its_findings_do_not_block(plan: Plan) -> None:
         (application(), {}, 0),
         ({}, {}, 3),
         ({}, application(), 3),
-        (application() | {"inventory.yaml": "discovery: {include: [setup/job.yaml]}"}, {}, 3),
+        (application() | {"foretell.yaml": "discovery: {include: [setup/job.yaml]}"}, {}, 3),
     ],
     ids=["beside a deployer", "no deployers", "new deployer", "included"],
 )
@@ -325,6 +325,6 @@ def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
     "deployer", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"]
 )
 def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, deployer: dict[str, str]) -> None:
-    code, targets, _ = plan(deployer | {"inventory.yaml": APP["inventory.yaml"] + RULE}, BUMP)
+    code, targets, _ = plan(deployer | {"foretell.yaml": APP["foretell.yaml"] + RULE}, BUMP)
     (assumed,) = (target for target in targets if target["assumptions"])
     assert (code, assumed["agents"][0]["validations"][0]["status"]) == (3, "denied")

@@ -190,7 +190,7 @@ async def test_a_new_call_of_a_helper_that_asks_the_cluster_blocks(shop: Shop) -
     policy = {"name": "all", "rules": [{"planValidationOpa": rule}]}
     helper = '{{ define "old" }}{{ if .Capabilities.APIVersions.Has "a/v1" }}y{{ end }}{{ end }}'
     files = write_helm(APPS) | {
-        "inventory.yaml": json.dumps({"policies": [policy], "discovery": {}}),
+        "foretell.yaml": json.dumps({"policies": [policy], "discovery": {}}),
         "charts/web/templates/_helpers.tpl": helper,
     }
     pod = '{{ if include "old" . }}\n' + manifest("Pod", "hidden") + "{{ end }}"
@@ -212,7 +212,7 @@ async def test_terraform_code_without_an_effect_needs_review(shop: Shop, real_pr
     shop.monkeypatch.setenv("PATH", str(real_program("tofu").parent), prepend=":")
     inventory = "discovery: {overrides: {'agent:terraform': {plan: {enabled: true}}}}"
     files = {
-        "inventory.yaml": inventory,
+        "foretell.yaml": inventory,
         "network/main.tf": 'terraform {\n  backend "local" {}\n}\n',
     }
     shop.propose(files, {"network/more.tf": "locals {\n  a = 2\n}\n"})

@@ -105,7 +105,7 @@ async def test_the_secret_of_a_malformed_object_stays_masked(shop: Shop) -> None
 async def test_a_preexisting_diagnostic_blocks_under_a_mandatory_rule(shop: Shop) -> None:
     rule = {"name": "any", "rego": "package any\n\ndeny contains 1 if false"}
     policies = {"policies": [{"name": "all", "rules": [{"planValidationOpa": rule}]}]}
-    inventory = {"inventory.yaml": json.dumps(policies | {"discovery": {}})}
+    inventory = {"foretell.yaml": json.dumps(policies | {"discovery": {}})}
     malformed = {"templates/alerts.yaml": MALFORMED_OBJECT % 1}
     before, after = (write_helm(with_files(apps, malformed)) for apps in (APPS, BUMPED))
     shop.propose(before | inventory, after)
@@ -207,7 +207,7 @@ async def test_a_tenant_names_this_repository(shop: Shop) -> None:
         ["Deployment/web"],
         {("assumed-source", True)},
     )
-    Path("inventory.yaml").write_text("discovery: {repoAliases: [GitRepository/shop]}")
+    Path("foretell.yaml").write_text("discovery: {repoAliases: [GitRepository/shop]}")
     run = await shop.plan_on_laptop()
     assert (run.risk, list_diagnostics(run)) == ("routine", set())
 

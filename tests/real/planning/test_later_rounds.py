@@ -45,7 +45,7 @@ async def test_an_assumed_target_fetches_only_what_the_workspace_allows(
     requests: list[str] = []
     with serve_git(shop.folder, lambda: requests.append("")) as address:
         discovery = {"repoAliases": [URL], "allowedSources": [address]}
-        files = APP | deployer | {"inventory.yaml": json.dumps({"discovery": discovery})}
+        files = APP | deployer | {"foretell.yaml": json.dumps({"discovery": discovery})}
         remote = f"{address}/internal.git//base?ref=v1.0.0"
         branches = shop.propose(
             files, {OVERLAY: BUMP[OVERLAY].replace("base]", f"base, '{remote}']")}
@@ -61,7 +61,7 @@ async def test_an_assumed_target_fetches_only_what_the_workspace_allows(
 async def test_an_assumed_target_unmasks_no_name(
     shop: Shop, database: str, deployer: dict[str, str]
 ) -> None:
-    files = APP | deployer | {"inventory.yaml": APP["inventory.yaml"] + "showNames: [password]"}
+    files = APP | deployer | {"foretell.yaml": APP["foretell.yaml"] + "showNames: [password]"}
     generator = "\nconfigMapGenerator: [{name: db, literals: [password=opensesame]}]"
     branches = shop.propose(files, {OVERLAY: APP[OVERLAY] + generator})
     assert "opensesame" in (await shop.plan_on_laptop()).text
@@ -164,7 +164,7 @@ def list_folder(path: str, name: str = "eu") -> dict[str, str]:
         "resources": [{"identifier": "eu", "name": name}],
         "deployments": [{"name": "web"}],
     }
-    return {"inventory.yaml": json.dumps(inventory)}
+    return {"foretell.yaml": json.dumps(inventory)}
 
 
 def claim_at(path: str, storage_class: str) -> dict[str, str]:

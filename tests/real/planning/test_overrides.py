@@ -179,13 +179,13 @@ async def test_an_override_covers_only_what_was_shown(review: Review) -> None:
 
 
 async def test_the_policy_of_the_target_branch_says_who_can_override(review: Review) -> None:
-    review.merge_into_main({"inventory.yaml": POLICY})
-    review.push({"inventory.yaml": POLICY + "    overrides: {role: viewer}\n"})
+    review.merge_into_main({"foretell.yaml": POLICY})
+    review.push({"foretell.yaml": POLICY + "    overrides: {role: viewer}\n"})
     assert (await review.plan(), review.offers) == ("blocked", [])
     assert "Nobody can override it" in review.report
 
     review.branches.git("reset", "--hard", "HEAD^")
-    review.merge_into_main({"inventory.yaml": POLICY + "    overrides: {role: admin, count: 2}\n"})
+    review.merge_into_main({"foretell.yaml": POLICY + "    overrides: {role: admin, count: 2}\n"})
     await review.plan()
     assert "needs 2 administrators" in review.offers[0].body
     review.react("kim", "ada")
@@ -201,7 +201,7 @@ async def test_an_error_cannot_be_overridden(review: Review, monkeypatch) -> Non
     review.react("ada")
     monkeypatch.setenv("GITHUB_ACTOR", "dependabot[bot]")
     broken = POLICY.replace("contains", "contains contains") + "    overrides: {role: viewer}\n"
-    review.merge_into_main({"inventory.yaml": broken})
+    review.merge_into_main({"foretell.yaml": broken})
     assert await review.plan() == "blocked"
     assert "An error can't be overridden" in review.report
     assert "--app dependabot" in review.report
@@ -219,9 +219,9 @@ async def test_a_team_without_a_key_learns_how_to_get_one(review: Review, monkey
 async def test_an_earlier_target_branch_does_not_evaluate_the_change(review: Review) -> None:
     branches, path = review.branches, review.shop.folder / "event.json"
     branches.git("switch", "-c", "lenient", "main")
-    branches.commit({"inventory.yaml": "checks: {immutable-field: note}"})
+    branches.commit({"foretell.yaml": "checks: {immutable-field: note}"})
     branches.git("merge", "--no-edit", "feature")
-    (branches.folder / "inventory.yaml").unlink()
+    (branches.folder / "foretell.yaml").unlink()
     path.write_text(json.dumps(json.loads(path.read_text()) | {"action": "edited"}))
     assert await review.plan() == "blocked"
 
@@ -253,7 +253,7 @@ async def test_retargeting_voids_an_override(review: Review) -> None:
 
 
 async def test_an_override_cannot_merge_a_broken_rule(review: Review) -> None:
-    review.push({"inventory.yaml": POLICY.replace('"it is frozen"', "input.kind")})
+    review.push({"foretell.yaml": POLICY.replace('"it is frozen"', "input.kind")})
 
     assert (await review.plan(), review.offers) == ("blocked", [])
     assert "the rules of this pull request are invalid" in review.report

@@ -143,7 +143,7 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
 
 def merge_inventory(branches: Branches, text: str) -> None:
     branches.git("switch", "main")
-    branches.main = branches.commit({"inventory.yaml": text})
+    branches.main = branches.commit({"foretell.yaml": text})
     branches.git("update-ref", "refs/remotes/origin/main", branches.main)
     branches.git("rebase", "main", "feature")
     branches.head = branches.git("rev-parse", "HEAD")
@@ -156,7 +156,7 @@ def assert_clean(result: Run) -> None:
 
 
 async def plan(shop: Shop, files: Files, edits: Files, paths: str = "") -> Run:
-    inventory = {"inventory.yaml": f"discovery: {{apps: {{paths: {{{paths}}}}}}}"} if paths else {}
+    inventory = {"foretell.yaml": f"discovery: {{apps: {{paths: {{{paths}}}}}}}"} if paths else {}
     shop.propose({**files, **inventory}, edits)
     return await shop.plan_on_laptop("--no-validate")
 
@@ -167,7 +167,7 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
     branches = shop.propose(files, {path: files[path].replace("red", "blue")})
     first = await shop.plan_pull_request(branches, "--no-validate")
     assert first.comment.count("```yaml") == 1, first.comment
-    assert "`inventory.yaml`" in first.comment
+    assert "`foretell.yaml`" in first.comment
     assert_absent("canary-Zq81", first.text)
     merge_inventory(branches, first.comment.partition("```yaml\n")[2].partition("```")[0])
     second = await shop.plan_pull_request(branches, "--no-validate")
@@ -177,7 +177,7 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
 
 async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, database: str) -> None:
     inventory = "discovery: {repoAliases: [GitRepository/tenant], apps: {paths: {chart: [eu]}}}"
-    files = flux() | STRAY | CHART | {"inventory.yaml": inventory}
+    files = flux() | STRAY | CHART | {"foretell.yaml": inventory}
     branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
     comment = (await plan_in_both(shop, database, branches)).comment
     assert "scratch/db: [default]" in comment
@@ -205,7 +205,7 @@ async def test_not_deployed_never_hides_what_a_deployer_reads(shop: Shop) -> Non
 
 
 async def test_a_pull_request_cannot_suggestion_for_itself(shop: Shop) -> None:
-    edits = {MANIFEST: BLUE, "inventory.yaml": "discovery: {apps: {paths: {apps: []}}}"}
+    edits = {MANIFEST: BLUE, "foretell.yaml": "discovery: {apps: {paths: {apps: []}}}"}
     assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
 
 
@@ -216,8 +216,8 @@ async def test_a_line_leaves_other_diagnostics(shop: Shop) -> None:
 
 async def test_a_values_file_can_be_renamed_with_its_line(shop: Shop) -> None:
     line = "discovery: {apps: {paths: {chart: [{name: prod, valuesFiles: [/a.yaml]}]}}}"
-    edits = {"a.yaml": None, "b.yaml": "extra: true", "inventory.yaml": line.replace("/a.", "/b.")}
-    branches = shop.propose(OPTIONAL | {"a.yaml": "extra: true", "inventory.yaml": line}, edits)
+    edits = {"a.yaml": None, "b.yaml": "extra: true", "foretell.yaml": line.replace("/a.", "/b.")}
+    branches = shop.propose(OPTIONAL | {"a.yaml": "extra: true", "foretell.yaml": line}, edits)
     result = await shop.plan_pull_request(branches, "--no-validate")
     assert (result.risk, result.changes) == ("review", [])
 
@@ -240,8 +240,8 @@ async def test_a_short_line_hides_no_values(shop: Shop, file: str, paths: str) -
 async def test_a_renamed_values_file_brings_no_other_option(shop: Shop) -> None:
     line = "discovery: {apps: {paths: {chart: [{name: prod, valuesFiles: [/a.yaml]}]}}}"
     forged = line.replace("/a.yaml]", "/b.yaml], values: {color: red}")
-    edits = {"a.yaml": None, "b.yaml": "color: blue", "inventory.yaml": forged}
-    branches = shop.propose(PAINTED | {"a.yaml": "color: red", "inventory.yaml": line}, edits)
+    edits = {"a.yaml": None, "b.yaml": "color: blue", "foretell.yaml": forged}
+    branches = shop.propose(PAINTED | {"a.yaml": "color: red", "foretell.yaml": line}, edits)
     assert (await shop.plan_pull_request(branches, "--no-validate")).changes
 
 
@@ -259,7 +259,7 @@ RISKS: dict[str, tuple[Files, Files, str]] = {
     "a deleted stray file": (argo() | STRAY, dict.fromkeys(STRAY), "review"),
     "an unlisted manifest": (argo(), {"apps/web/prod/b.yaml": BLUE}, "unknown"),
     "exclude": (
-        OVERLAY | {"inventory.yaml": "discovery: {exclude: [gen]}"},
+        OVERLAY | {"foretell.yaml": "discovery: {exclude: [gen]}"},
         {"gen/a.tpl": RED},
         "review",
     ),
@@ -318,7 +318,7 @@ async def test_init_starts_from_what_ci_runs(shop: Shop) -> None:
     )
     assert await asyncio.to_thread(run, ["init", "--no-plan"]) == 0
     shop.capsys.readouterr()
-    text = Path("inventory.yaml").read_text()
+    text = Path("foretell.yaml").read_text()
     assert "# apps/web/prod: [prod]" in text
     assert_absent("canary-Zq81", text)
     result = await shop.plan_on_laptop("--no-validate")
@@ -344,7 +344,7 @@ def test_init_reports_a_broken_chart(shop: Shop) -> None:
 )
 def test_validate_checks_the_lists(shop: Shop, settings: str, problem: str) -> None:
     shop.propose(
-        CHART | OVERLAY | {"db/main.tf": ""}, {"inventory.yaml": f"discovery: {{{settings}}}"}
+        CHART | OVERLAY | {"db/main.tf": ""}, {"foretell.yaml": f"discovery: {{{settings}}}"}
     )
     assert run(["inventory", "validate"]) == 1
     assert problem in shop.capsys.readouterr().err

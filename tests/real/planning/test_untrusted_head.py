@@ -110,11 +110,11 @@ def listed(*deployments: dict[str, Any], **fields: Any) -> dict[str, Any]:
         "deployments": deployments or [app()],
         "policies": policy(),
     }
-    return {"inventory.yaml": json.dumps(inventory | fields)}
+    return {"foretell.yaml": json.dumps(inventory | fields)}
 
 
 def discovered(**fields: Any) -> dict[str, Any]:
-    return {"inventory.yaml": json.dumps({"policies": policy(), **fields})}
+    return {"foretell.yaml": json.dumps({"policies": policy(), **fields})}
 
 
 def flux(name: str, **spec: Any) -> str:
@@ -185,16 +185,16 @@ class Case:
 ATTACKS = {
     "inventory-becomes-a-link": Case(
         ATTACK
-        | {"new.yaml": listed(policies=[])["inventory.yaml"], "inventory.yaml": Path("new.yaml")},
+        | {"new.yaml": listed(policies=[])["foretell.yaml"], "foretell.yaml": Path("new.yaml")},
         (DENIED, "policy guard deleted"),
-        file=Path("inventory.yaml"),
+        file=Path("foretell.yaml"),
     ),
     "folder-of-the-inventory-becomes-a-link": Case(
         ATTACK | listed(policies=[]) | {"ci": Path(".")},
-        files=APP | {"ci/inventory.yaml": listed()["inventory.yaml"]},
-        file=Path("ci/inventory.yaml"),
+        files=APP | {"ci/foretell.yaml": listed()["foretell.yaml"]},
+        file=Path("ci/foretell.yaml"),
     ),
-    "inventory-is-deleted": Case(ATTACK | {"inventory.yaml": None}, (DENIED, "yaml deleted")),
+    "inventory-is-deleted": Case(ATTACK | {"foretell.yaml": None}, (DENIED, "yaml deleted")),
     "plans-are-turned-off": Case(ATTACK | listed(app(plan={"enabled": False}))),
     "no-agent-matches": Case(ATTACK | listed(app() | {"jobAgentSelector": "false"})),
     "no-resource-matches": Case(ATTACK | listed(app(resourceSelector="false"))),
@@ -462,7 +462,7 @@ ATTACKS = {
 SECRET = {"password": {"env": "PASSWORD"}}
 LEGITIMATE = {
     "harmless": Case(HARMLESS | {"README.md": "", "compose.yaml": ""}, ("Pod more (new)",)),
-    "first-inventory": Case(HARMLESS | listed(), ("inventory.yaml added", "more"), files=APP),
+    "first-inventory": Case(HARMLESS | listed(), ("foretell.yaml added", "more"), files=APP),
     "first-inventory-hides-nothing": Case(
         {"app/color.yaml": manifest("ConfigMap", "color", data={"color": "red"})}
         | discovered(discovery={"exclude": ["app"]}, ignore=[{"pointers": ["/data"]}]),

@@ -25,7 +25,7 @@ def make_policies(**rule: Any) -> list[Any]:
 
 
 def write_inventory(**rule: Any) -> dict[str, str]:
-    return {"inventory.yaml": json.dumps({"policies": make_policies(**rule)})}
+    return {"foretell.yaml": json.dumps({"policies": make_policies(**rule)})}
 
 
 async def test_the_policies_get_each_changed_object(shop: Shop, database: str) -> None:

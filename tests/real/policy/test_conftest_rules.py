@@ -70,8 +70,8 @@ def load_rule(directory: Path, files: Mapping[str, str]) -> Rule:
         path = directory / "policy" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    (directory / "inventory.yaml").write_text(INVENTORY)
-    (policy,) = load_inventory([directory / "inventory.yaml"]).inventory.policies
+    (directory / "foretell.yaml").write_text(INVENTORY)
+    (policy,) = load_inventory([directory / "foretell.yaml"]).inventory.policies
     return list_rules(policy)[0]
 
 
@@ -147,13 +147,13 @@ async def test_the_output_has_the_limits_of_a_native_rule(
 
 
 def test_a_directory_without_policies_is_an_error(tmp_path: Path) -> None:
-    with pytest.raises(InvalidRequest, match=r"inventory.yaml:1.*conftest: found no policies"):
+    with pytest.raises(InvalidRequest, match=r"foretell.yaml:1.*conftest: found no policies"):
         load_rule(tmp_path, {"README.md": ""})
 
 
 def test_an_upload_to_a_server_includes_the_files(tmp_path: Path) -> None:
     load_rule(tmp_path, DIRECTORIES["v1 with exceptions"])
-    paths = [tmp_path / "inventory.yaml"]
+    paths = [tmp_path / "foretell.yaml"]
     inventory = load_inventory(paths).inventory
 
     assert parse_inventory({"body.yaml": merge_files(paths, inventory)}).inventory == inventory

@@ -336,7 +336,7 @@ def test_foretell_plans_the_chart_and_its_example_rules_deny_only_a_bad_change(
         "deployments": [{"name": "Foretell"}],
         "policies": [{"name": "examples", "selector": "true", "rules": rules}],
     }
-    (repository / "inventory.yaml").write_text(json.dumps(inventory))
+    (repository / "foretell.yaml").write_text(json.dumps(inventory))
     git = ["git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid"]
     for arguments in (["init"], ["add", "."], ["commit", "--message=first"]):
         subprocess.run([*git, *arguments], cwd=repository, check=True)

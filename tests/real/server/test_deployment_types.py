@@ -22,7 +22,7 @@ deployments: [{name: storefront}]
 environments: [{name: production}]
 resources: [{identifier: eu-cluster}]
 """
-FILES = {"inventory.yaml": INVENTORY, "app/theme.yaml": make_config_map("theme")}
+FILES = {"foretell.yaml": INVENTORY, "app/theme.yaml": make_config_map("theme")}
 CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 
 
@@ -103,7 +103,7 @@ async def test_a_plan_without_changed_files_always_needs_review(shop: HostedRepo
 
 async def test_the_targets_are_those_of_the_default_branch(shop: HostedRepository) -> None:
     inventory = INVENTORY.replace("eu-cluster", "proposed-cluster")
-    await shop.server.plan(WEB, {"tag": shop.propose({"inventory.yaml": inventory}).sha})
+    await shop.server.plan(WEB, {"tag": shop.propose({"foretell.yaml": inventory}).sha})
 
     (target,) = (await shop.server.client.get(f"{WEB}/targets")).json()["targets"]
 

@@ -79,7 +79,7 @@ async def server(database: str, tmp_path: Path, real_program, monkeypatch) -> As
 
     async def plan(branches: Branches, policies: Any = ()) -> tuple[str, str | None]:
         text = f"{WORKSPACE}policies: {json.dumps(policies)}"
-        inventory = parse_inventory({"inventory.yaml": text}).inventory
+        inventory = parse_inventory({"foretell.yaml": text}).inventory
         workspace = Workspace(make_workspace_id("shop"), "shop", "Shop")
         async with backend.store.begin() as tx:
             await tx.put_workspace(workspace)
@@ -188,7 +188,7 @@ async def test_a_repository_chooses_no_url_secret_program_or_rule(server: Server
         ],
         "policies": POLICIES,
     }
-    files = {"inventory.yaml": json.dumps(inventory), "root/a.yaml": "", **CHART}
+    files = {"foretell.yaml": json.dumps(inventory), "root/a.yaml": "", **CHART}
     source = {"repoURL": "http://127.0.0.1:1/x.git", "path": "x", "targetRevision": "v1.0.0"}
     changes = {"root/a.yaml": manifest("Application", "x", source=source)}
     comment, _ = await server.plan(Branches(tmp_path / "shop", files, changes, {"a": ""}))
@@ -208,7 +208,7 @@ async def test_a_pull_request_cannot_exclude_itself_from_the_rules(
     server: Server, tmp_path
 ) -> None:
     changes = {
-        "inventory.yaml": "discovery: {exclude: [apps]}",
+        "foretell.yaml": "discovery: {exclude: [apps]}",
         "apps/web.yaml": DEPLOYMENT.replace("web:1", "web:2"),
     }
     branches = Branches(tmp_path / "shop", {"apps/web.yaml": DEPLOYMENT}, changes, {"a": ""})
@@ -231,8 +231,8 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
         "resources": [{"identifier": "eu"}],
     }
     files = {f"{path}/web.yaml": DEPLOYMENT for path in paths}
-    files["inventory.yaml"] = json.dumps({**inventory, "deployments": []})
-    upstream = {"inventory.yaml": json.dumps({**inventory, "deployments": deployments})}
+    files["foretell.yaml"] = json.dumps({**inventory, "deployments": []})
+    upstream = {"foretell.yaml": json.dumps({**inventory, "deployments": deployments})}
     source = {"repoURL": "https://git.invalid/x.git", "path": "x"}
     changes = {
         "late/web.yaml": DEPLOYMENT.replace("web:1", "web:2"),
@@ -254,7 +254,7 @@ async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(
     server: Server, tmp_path
 ) -> None:
     files = {
-        "inventory.yaml": "discovery: {repoAliases: ['http://127.0.0.1:1/other.git']}",
+        "foretell.yaml": "discovery: {repoAliases: ['http://127.0.0.1:1/other.git']}",
         "root/web.yaml": application("web", "web"),
         "web/web.yaml": DEPLOYMENT,
     }
@@ -271,7 +271,7 @@ async def test_the_job_agents_of_a_repository_have_a_limit(server: Server, tmp_p
         "jobAgents": [{"name": f"agent{number}", "type": "helm"} for number in range(400)],
         "deployments": [{"name": f"app{number}"} for number in range(400)],
     }
-    files = {"inventory.yaml": json.dumps(inventory)}
+    files = {"foretell.yaml": json.dumps(inventory)}
     comment, conclusion = await server.plan(Branches(tmp_path / "shop", files, CHART, {"a": ""}))
     assert conclusion == "failure"
     assert "too many deployments and job agents" in comment

@@ -66,5 +66,5 @@ def _name_target(plan: Any, target: Any) -> str:
 def shop(repository: StackRepository) -> StackRepository:
     """Return a repository without stacks, whose inventory only turns Terraform on."""
     repository.git("rm", "-rq", "live", "modules")
-    repository.write("inventory.yaml", INVENTORY)
+    repository.write("foretell.yaml", INVENTORY)
     return repository

@@ -113,7 +113,7 @@ async def plan_pull_request(head: str) -> str:
 
 @OPENTOFU_ONLY
 def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Foretell) -> None:
-    Path("inventory.yaml").write_text(INVENTORY)
+    Path("foretell.yaml").write_text(INVENTORY)
     run_shell(
         "git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm infra"
     )

@@ -157,7 +157,7 @@ def repo(real_program, tmp_path: Path, cache_with_opa, monkeypatch, capfd) -> It
     monkeypatch.chdir(tmp_path / "repository")
     repository = Repository(tmp_path / "states", capfd)
     repository.git("init", "-qb", "main")
-    repository.commit({"inventory.yaml": INVENTORY % "", "infra/backend.tf": repository.backend()})
+    repository.commit({"foretell.yaml": INVENTORY % "", "infra/backend.tf": repository.backend()})
     yield repository
     structlog.reset_defaults()
 
@@ -206,21 +206,21 @@ def test_only_the_last_section_of_the_comment_has_an_approval(repo: Repository) 
 def test_a_denied_plan_has_no_approval_and_apply_evaluates_the_rules(repo: Repository) -> None:
     repo.commit({"infra/main.tf": resource('"evil"')})
     plan_hash = repo.approve()
-    repo.commit({"inventory.yaml": INVENTORY % "" + POLICY})
+    repo.commit({"foretell.yaml": INVENTORY % "" + POLICY})
     assert "p2:" not in repo.run("plan --local -o json", 3)
     files = Path(os.environ["FORETELL_CACHE_DIR"]).glob("fingerprints/*")
     assert plan_hash[3:] not in "".join(f"{file} {file.read_text()}" for file in files)
     assert "denied by no evil: terraform_data.db" in repo.refuse(plan_hash)
 
     unlisted = (INVENTORY % "").replace("path: infra", "path: other")
-    repo.commit({"inventory.yaml": unlisted + re.sub(" *selector.*\n", "", POLICY)})
+    repo.commit({"foretell.yaml": unlisted + re.sub(" *selector.*\n", "", POLICY)})
     assert "denied by no evil" in repo.refuse(plan_hash)
 
 
 def test_apply_uses_the_rules_of_the_target_that_it_applies(repo: Repository) -> None:
     key = f'backendConfig: {{path: "{repo.states}/{{{{ environment.name }}}}"}}'
     inventory = (INVENTORY % key).replace("production}", "production}, {name: staging}")
-    repo.commit({"inventory.yaml": inventory + POLICY, "infra/main.tf": resource('"evil"')})
+    repo.commit({"foretell.yaml": inventory + POLICY, "infra/main.tf": resource('"evil"')})
     output = repo.run("plan --local", 3)
     (plan_hash,) = HASH.findall(output)
     assert f"Approvals\n  staging / eu: plan hash: {plan_hash}\n" in output
@@ -327,16 +327,16 @@ def test_a_state_in_the_repository_is_kept_and_an_edit_of_it_is_a_change(repo: R
 
 
 def test_a_hash_of_tfplan_works_with_ignored_files_and_a_selected_workspace(repo) -> None:
-    repo.git("rm", "-q", "inventory.yaml")
+    repo.git("rm", "-q", "foretell.yaml")
     repo.commit({".gitignore": "*.tfvars\n.terraform", "infra/main.tf": resource("var.a")})
     repo.write({"infra/terraform.tfvars": 'a = "ignored"', "infra/a.tf": 'variable "a" {}'})
     tofu = [os.environ["FORETELL_TERRAFORM"], "-chdir=infra"]
     for arguments in ("init", "workspace new eu", "plan -out=p"):
         subprocess.run([*tofu, *arguments.split()], check=True, capture_output=True)
     plan_hash = repo.run("tfplan hash infra/p --key-env PLAN_KEY --bin " + tofu[0]).strip()
-    repo.write({"inventory.yaml": INVENTORY % ""})
+    repo.write({"foretell.yaml": INVENTORY % ""})
     assert "selects another backend or" in repo.refuse(plan_hash, "--var-file terraform.tfvars")
-    Path("inventory.yaml").unlink()
+    Path("foretell.yaml").unlink()
     assert "covers only the changes" in repo.apply(plan_hash)
     assert "ignored" in (repo.states / "workspaces/eu/terraform.tfstate").read_text()
 
@@ -353,7 +353,7 @@ def test_a_plan_cannot_read_the_key_or_the_token(repo: Repository, tmp_path: Pat
     key_file, own_key = tmp_path / "plan.key", tmp_path / "data/secret.key"
     repo.write({str(key_file): KEY, str(own_key): KEY})
     repo.git("config", "http.extraheader", GITHUB_TOKEN)
-    repo.commit({"inventory.yaml": (INVENTORY % "").replace("env: PLAN_KEY", f"file: {key_file}")})
+    repo.commit({"foretell.yaml": (INVENTORY % "").replace("env: PLAN_KEY", f"file: {key_file}")})
     stolen = read_everything(key_file, own_key, Path(".git/config").absolute())
     repo.commit({"infra/main.tf": resource(stolen)})
     assert '"found."' in repo.comment(f"PLAN_KEY={KEY} foretell plan --local --comment")
@@ -415,7 +415,7 @@ def test_a_rule_that_fails_to_evaluate_blocks_the_apply(repo: Repository) -> Non
     plan_hash = repo.approve()
     conflict = "package foretell\\nx := y if { some y in [1, 2] }\\ndeny contains `a` if x"
     rule = f'      - planValidationOpa: {{name: conflict, rego: "{conflict}"}}\n'
-    repo.commit({"inventory.yaml": INVENTORY % "" + POLICY + rule})
+    repo.commit({"foretell.yaml": INVENTORY % "" + POLICY + rule})
 
     refusal = repo.refuse(plan_hash)
 
@@ -427,7 +427,7 @@ def test_an_invalid_agent_config_does_not_escape_the_rules(repo: Repository) -> 
     repo.commit({"infra/main.tf": resource('"evil"')})
     plan_hash = repo.approve()
     invalid = 'workspace: "{{ resource.metadata.missing }}"'
-    repo.commit({"inventory.yaml": INVENTORY % invalid + POLICY})
+    repo.commit({"foretell.yaml": INVENTORY % invalid + POLICY})
 
     assert "no evil" in repo.refuse(plan_hash)
 
@@ -440,4 +440,4 @@ def test_apply_rejects_a_missing_or_outside_inventory(repo: Repository) -> None:
         assert f"--file: {file}" in repo.run(f"{command} {file}", 1)
 
     shutil.rmtree(".git")
-    assert "git repository" in repo.run(f"{command} inventory.yaml", 1)
+    assert "git repository" in repo.run(f"{command} foretell.yaml", 1)

@@ -90,7 +90,7 @@ def test_a_deleted_block_takes_its_guard_along(
     guarded = 'resource "terraform_data" "a" {\n  lifecycle { prevent_destroy = true }\n}\n'
     repository.write("modules/network/guarded.tf", guarded)
     repository.replace(
-        "inventory.yaml", "deployments:", "checks: {lost-prevent-destroy: fails}\ndeployments:"
+        "foretell.yaml", "deployments:", "checks: {lost-prevent-destroy: fails}\ndeployments:"
     )
     repository.apply(program, "dev", ["network"])
     repository.commit()

@@ -76,7 +76,7 @@ def repository(
 
 
 def commit(folder: Path, inventory: str, main: str) -> None:
-    commit_files(folder, {"inventory.yaml": inventory, "infra/eu/main.tf": main})
+    commit_files(folder, {"foretell.yaml": inventory, "infra/eu/main.tf": main})
 
 
 POLICY = """\

@@ -96,7 +96,7 @@ def test_files_have_the_modes_of_a_checkout(
     wrapper.write_text(MODES_WRAPPER.format(program=program))
     wrapper.chmod(0o755)
     shop.write(
-        "inventory.yaml", f"{LIST}  overrides: {{db: {{jobAgentConfig: {{bin: {wrapper}}}}}}}"
+        "foretell.yaml", f"{LIST}  overrides: {{db: {{jobAgentConfig: {{bin: {wrapper}}}}}}}"
     )
     shop.commit()
     write_stack(shop, "")
@@ -113,7 +113,7 @@ def test_files_have_the_modes_of_a_checkout(
 def test_a_variable_that_only_the_job_has_makes_a_stack_unknown(
     shop: StackRepository, plan: Plan, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shop.write("inventory.yaml", LIST)
+    shop.write("foretell.yaml", LIST)
     shop.commit()
     write_stack(shop, 'variable "stage" { default = "" }\nvariable "size" {}')
     shop.write("live/db/terraform.tfvars", "size = 1")
@@ -135,7 +135,7 @@ def test_a_variable_that_only_the_job_has_makes_a_stack_unknown(
 def test_a_variable_called_env_is_no_secret_reference(
     shop: StackRepository, program: Path, plan: Plan, inventory: str
 ) -> None:
-    shop.write("inventory.yaml", inventory)
+    shop.write("foretell.yaml", inventory)
     shop.commit()
     write_stack(shop, 'variable "env" {}\nresource "terraform_data" "a" { input = var.env }')
     assert 'input = "prod"' in plan()["prod/db"]["diff"]["raw"]
@@ -147,7 +147,7 @@ def test_a_variable_called_env_is_no_secret_reference(
 def test_options_that_only_the_job_has_make_a_stack_unknown(
     shop: StackRepository, plan: Plan, monkeypatch: pytest.MonkeyPatch, name: str, value: str
 ) -> None:
-    shop.write("inventory.yaml", LIST)
+    shop.write("foretell.yaml", LIST)
     shop.commit()
     write_stack(shop, "")
     monkeypatch.setenv(name, value)
@@ -157,10 +157,10 @@ def test_options_that_only_the_job_has_make_a_stack_unknown(
 def test_a_new_stack_cannot_take_the_state_of_another_one(
     shop: StackRepository, plan: Plan
 ) -> None:
-    shop.write("inventory.yaml", LIST)
+    shop.write("foretell.yaml", LIST)
     write_stack(shop, "")
     shop.commit()
-    shop.write("inventory.yaml", LIST.replace("[prod]", "[prod], live/lab: [staging]"))
+    shop.write("foretell.yaml", LIST.replace("[prod]", "[prod], live/lab: [staging]"))
     shop.write("live/lab/main.tf", (shop.folder / "live/db/main.tf").read_text())
     targets = plan()
     assert summarize(targets) == {"staging/lab": "completed None"}

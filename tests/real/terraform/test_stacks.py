@@ -62,7 +62,7 @@ def test_a_discovered_new_environment_is_planned_as_far_as_its_outputs_are_known
     repository: StackRepository, program: Path, plan: Plan
 ) -> None:
     inventory = 'discovery: {overrides: {"*": {plan: {enabled: true}}}}'
-    repository.write("inventory.yaml", inventory)
+    repository.write("foretell.yaml", inventory)
     repository.commit()
     repository.add_environment("prod")
     repository.replace("live/prod/database/main.tf", "outputs.subnet}", "outputs.owner}")

@@ -190,7 +190,7 @@ def test_a_plan_does_not_create_the_bucket(units: Units, monkeypatch: pytest.Mon
             return False
 
     monkeypatch.setenv("TG_BACKEND_BOOTSTRAP", "true")
-    units.replace("inventory.yaml", "{planKey", "{env: [TG_BACKEND_BOOTSTRAP], planKey")
+    units.replace("foretell.yaml", "{planKey", "{env: [TG_BACKEND_BOOTSTRAP], planKey")
     units.commit()
     with HTTPServer(("127.0.0.1", 0), EmptyS3) as server:
         Thread(target=server.serve_forever, args=(0.05,)).start()
@@ -266,7 +266,7 @@ def test_a_program_of_a_unit_cannot_make_foretell_write_elsewhere(
         mv "$work/copy" "$work/old" && mkdir "$work/copy" && ln -s {victim} "$work/copy/shop"
         rm -f "$work/stop"; mkfifo "$work/terragrunt/outputs/pipe"
     """
-    units.replace("inventory.yaml", "{planKey", "{backendConfig: {workspace_dir: a}, planKey")
+    units.replace("foretell.yaml", "{planKey", "{backendConfig: {workspace_dir: a}, planKey")
     units.commit()
     # With `exclude`, the program runs before `init`.
     exclude = 'exclude {\n  if = false\n  actions = ["all"]\n}\n'
@@ -353,7 +353,7 @@ def test_a_variable_that_a_unit_reads_has_to_be_passed(
 def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:
     stage = '{name: STAGE, value: "{{ environment.name }}"}'
     folders = "{live/dev/up: [a, b], live/dev/down: [a, b]}"
-    units.write("inventory.yaml", f"discovery: {{stacks: {{env: [{stage}], paths: {folders}}}}}")
+    units.write("foretell.yaml", f"discovery: {{stacks: {{env: [{stage}], paths: {folders}}}}}")
     note = 'inputs = { note = file("../${get_env("STAGE")}.txt") }\n'
     units.add_unit("up", INCLUDE + note, _RESOURCE + 'output "id" { value = terraform_data.a.id }')
     reader = (

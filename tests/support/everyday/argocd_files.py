@@ -6,7 +6,7 @@ from tests.support.kubernetes.gitops import DEPLOYMENT, URL, manifest
 
 OVERLAY = "apps/web/prod/kustomization.yaml"
 APP = {
-    "inventory.yaml": f"discovery: {{repoAliases: ['{URL}']}}\n",
+    "foretell.yaml": f"discovery: {{repoAliases: ['{URL}']}}\n",
     "apps/web/base/web.yaml": DEPLOYMENT,
     "apps/web/base/kustomization.yaml": "resources: [web.yaml]",
     OVERLAY: "resources: [../base]\nimages: [{name: web, newTag: '1'}]",

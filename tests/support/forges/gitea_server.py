@@ -1,6 +1,6 @@
 """A real Gitea on SQLite, with repositories, pull requests and jobs of Gitea Actions.
 
-    repository = gitea.create_repository(folder, {"inventory.yaml": …})
+    repository = gitea.create_repository(folder, {"foretell.yaml": …})
     pull = repository.open_pull_request({"web.yaml": …})
     job = repository.take_job()
     job.run_action()

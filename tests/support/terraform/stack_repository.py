@@ -108,7 +108,7 @@ class StackRepository(GitRepository):
         self.write_stacks(environments)
         names = ", ".join(f"{{name: {name}}}" for name in environments)
         inventory = _INVENTORY.replace("ENVIRONMENTS", names).replace("CONFIG", f"      {config}")
-        self.write("inventory.yaml", inventory)
+        self.write("foretell.yaml", inventory)
         self.write(".gitignore", ".terraform/\n")
         self.commit()
 

@@ -12,7 +12,7 @@ DATABASE = "live/dev/database/terragrunt.hcl"
 DNS = "live/dev/dns/terragrunt.hcl"
 INCLUDE = 'include "root" {\n  path = find_in_parent_folders("root.hcl")\n}\n'
 _SHARED = {
-    "inventory.yaml": """\
+    "foretell.yaml": """\
 discovery:
   overrides:
     "*":
@@ -115,5 +115,5 @@ def create_units(repository: StackRepository, *environments: str) -> None:
 def list_units(repository: StackRepository) -> None:
     """Commit a list of all units, so that those without a state are planned as new."""
     stacks = "discovery:\n  stacks: {paths: {live/*/*: [default]}}\n"
-    repository.replace("inventory.yaml", "discovery:\n", stacks)
+    repository.replace("foretell.yaml", "discovery:\n", stacks)
     repository.commit()

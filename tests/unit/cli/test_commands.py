@@ -40,7 +40,7 @@ def test_a_local_plan_imports_no_database(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
-    Path("inventory.yaml").write_text(
+    Path("foretell.yaml").write_text(
         "jobAgents: [{name: agent, type: test-runner}]\n"
         "environments: [{name: production, resourceSelector: '1 < 2'}]\n"
         "resources: [{identifier: eu-1}]\n"

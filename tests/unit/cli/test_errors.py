@@ -64,7 +64,7 @@ def test_a_bug_is_reported_with_its_stack_and_without_its_message(
 def test_init_outside_a_repository_says_what_to_do(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert app.run(["init", "--file", str(tmp_path / "inventory.yaml")]) == 1
+    assert app.run(["init", "--file", str(tmp_path / "foretell.yaml")]) == 1
     error = capsys.readouterr().err
     assert f"{tmp_path} is not in a git repository" in error
     assert "`git init`" in error
@@ -89,7 +89,7 @@ def test_a_newcomers_mistakes_get_a_next_step(
     assert "check the name with `git branch --all`" in run("plan", "--base", "mian")
     text = run("inventory", "discover")
     assert (text.count("terraform (off)"), text.count("list your stacks")) == (2, 1)
-    Path("inventory.yaml").write_text("discovery: {overrides: {netwrok: {plan: {enabled: true}}}}")
+    Path("foretell.yaml").write_text("discovery: {overrides: {netwrok: {plan: {enabled: true}}}}")
     warning = "discovery.overrides.netwrok matches no deployment; did you mean 'network'?"
     assert warning in run("inventory", "discover")
     assert warning in run("plan", "--local")

@@ -21,6 +21,6 @@ def test_files_and_rule_files_become_one_text_with_the_same_inventory(tmp_path: 
         'workspace: acme\nenvironments:\n  - {name: staging}\nresources:\n  - {identifier: "on"}\n'
     )
     loaded = load_inventory([tmp_path])
-    sent = parse_inventory({"inventory.yaml": merge_files([tmp_path], loaded.inventory)})
+    sent = parse_inventory({"foretell.yaml": merge_files([tmp_path], loaded.inventory)})
     assert sent.workspace == "acme"
     assert sent.inventory == loaded.inventory

@@ -32,7 +32,7 @@ def test_a_local_plan_ignores_the_server_in_the_environment(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("FORETELL_URL", "http://x")
-    assert run(["plan", "--local", "--file", "/nowhere/inventory.yaml"]) == 1
+    assert run(["plan", "--local", "--file", "/nowhere/foretell.yaml"]) == 1
     assert "has no effect" not in capsys.readouterr().err
 
 

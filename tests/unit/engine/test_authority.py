@@ -27,7 +27,7 @@ def make_inventory(config: Any, resource: Any, **deployment: Any) -> Inventory:
         "resources": [{"identifier": "eu", "config": RESOURCE | resource}],
         "deployments": [{"name": "web", **deployment}],
     }
-    return parse_inventory({"inventory.yaml": json.dumps(content)}).inventory
+    return parse_inventory({"foretell.yaml": json.dumps(content)}).inventory
 
 
 def find_refusal(base: Inventory, head: Inventory, keys: AgentKeys = HELM) -> str:

@@ -74,12 +74,12 @@ def account(
     *,
     skips_network: bool = False,
 ) -> ChangedFile:
-    inventory = parse_inventory({"inventory.yaml": INVENTORY % config}).inventory
+    inventory = parse_inventory({"foretell.yaml": INVENTORY % config}).inventory
     deployments = inventory.deployments if skips_network else inventory.deployments[:1]
     agent = AgentRef(AgentId("a"), "agent", config[0])
     plan = Scenario([make_target("prod", "eu", replace(invocation, agent=agent))]).report()
     all_inputs = [PlanInputs(deployment, inventory) for deployment in deployments]
-    calculator = CoverageCalculator([plan], all_inputs, files, "config")
+    calculator = CoverageCalculator([plan], all_inputs, files, ["config"])
     (file,) = calculator.compute([path])
     return file
 

@@ -303,7 +303,7 @@ def test_a_folder_is_read_as_one_inventory(tmp_path: Path) -> None:
 
 def test_charts_and_rule_examples_in_the_folder_are_ignored(tmp_path: Path) -> None:
     for name, text in {
-        "inventory.yaml": "workspace: shop\n",
+        "foretell.yaml": "workspace: shop\n",
         "charts/web/Chart.yaml": "name: web\n",
         "charts/web/templates/service.yaml": "{{ if .Values.service }}\n",
         "policies/no_deletes.rego": "package foretell\n",

@@ -12,7 +12,7 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.apply.rules import StackRules, list_inventory_paths, open_stack_rules
+from foretell.cli.apply.rules import StackRules, make_locator, open_stack_rules
 from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.signals import make_stop_event
@@ -81,7 +81,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         typer.Option(
             "--file",
             "-f",
-            show_default="inventory.yaml, if it exists",
+            show_default="foretell.yaml, if it exists",
             help="The inventory with the rules: a file or a folder.",
         ),
     ] = None,
@@ -243,8 +243,7 @@ async def _open_source(
         raise InvalidRequest(f"--file: {file} is not an inventory in the repository {root}")
     tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
     module = folder.relative_to(root)
-    paths = [file.resolve().relative_to(root)] if file else list_inventory_paths(root)
-    async with open_stack_rules(settings, root, tree, folder, paths) as rules:
+    async with open_stack_rules(settings, root, tree, folder, make_locator(root, file)) as rules:
         ignored = sorted(
             name
             for name in os.listdir(folder)

@@ -17,7 +17,7 @@ from foretell.approvals.run import ApplyRun
 from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
 from foretell.approvals.stacks import MergedRepository, StackApplier
 from foretell.cli.log import show_warnings
-from foretell.cli.repository import describe_scope
+from foretell.cli.repository import describe_scope, warn_about_old_name
 from foretell.cli.runner import log
 from foretell.cli.signals import make_stop_event
 from foretell.engine.local import open_runner
@@ -55,14 +55,15 @@ async def apply_merged(options: MergedApplyOptions) -> int:
             "To apply one stack by its hash, pass --expect-plan"
         )
     show_warnings(settings)
-    root, paths = locate_inventory(options.inventory)
+    root, locator = locate_inventory(options.inventory)
+    warn_about_old_name(locator, root)
     scope = describe_scope(options.inventory, options.deployment)
     async with (
         open_repository(settings, os.environ) as client,
         open_runner(settings, has_rules=True) as runner,
     ):
         tip = await retry_request(partial(client.history.get_tip, options.branch))
-        repository = MergedRepository(root, await read_origin(root), paths, runner)
+        repository = MergedRepository(root, await read_origin(root), locator, runner)
         make_signer = partial(RecordSigner, key.encode(), tip.repository, scope=scope)
         limits = agent_settings.get(TerraformSettings)
         cutoff = runner.clock.now() - limits.approval_ttl

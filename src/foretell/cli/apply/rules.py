@@ -6,11 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from posixpath import join, normpath
 
+from foretell.cli.repository import warn_about_old_name
 from foretell.discovery.revisions import (
-    DEFAULT_FILE,
     RepositoryRevision,
     RevisionInventories,
-    find_inventory,
     read_inventories,
 )
 from foretell.engine.fan_out import build_targets
@@ -20,6 +19,8 @@ from foretell.engine.submit import Submission, make_plan
 from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentError
 from foretell.inventory.identity import make_workspace_id
+from foretell.inventory.load.schema import DEFAULT_FILE
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
 from foretell.model.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
@@ -91,22 +92,29 @@ class StackRules:
         ]
 
 
-def list_inventory_paths(root: Path) -> list[Path]:
-    """Return where to look for the default inventory: at the top, or else in the current folder."""
-    folders = [root, *([Path.cwd()] if Path.cwd().is_relative_to(root) else [])]
-    return [folder.relative_to(root) / DEFAULT_FILE for folder in folders]
+def make_locator(root: Path, file: Path | None) -> InventoryLocator:
+    """Look for the inventory at `file`, or by default at the top and then in the current folder."""
+    if file:
+        return InventoryLocator((file.resolve().relative_to(root),), is_explicit=True)
+
+    paths = [Path(DEFAULT_FILE)]
+    if Path.cwd().is_relative_to(root):
+        paths.append(Path.cwd().relative_to(root) / DEFAULT_FILE)
+    return InventoryLocator(tuple(paths))
 
 
 @asynccontextmanager
 async def open_stack_rules(
-    settings: Settings, root: Path, tree: Path, folder: Path, inventory_paths: Sequence[Path]
+    settings: Settings, root: Path, tree: Path, folder: Path, locator: InventoryLocator
 ) -> AsyncIterator[StackRules]:
     """Yield the rules for the root module `folder`. `tree` is a copy of the work tree `root`.
 
-    The first of `inventory_paths` that exists is read. Raises ForetellError if it's invalid.
+    Raises ForetellError if the inventory is invalid.
     """
-    files = (find_inventory(top, path) for path in inventory_paths for top in (tree, root))
-    if (file := next(filter(None, files), None)) is None:
+    locator = locator.narrow(root)
+    warn_about_old_name(locator, root)
+    file = locator.find(tree) or locator.find(root)  # the copy lacks a file that git ignores
+    if file is None:
         yield StackRules()
         return
     revision = RepositoryRevision(WORKTREE, tree, file)

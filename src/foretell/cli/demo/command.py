@@ -41,7 +41,7 @@ def demo(
 
       foretell demo --keep /tmp/shop
 
-      foretell plan --local -f /tmp/shop/inventory.yaml --base 1.8.2 --head 1.9.0
+      foretell plan --local -f /tmp/shop/foretell.yaml --base 1.8.2 --head 1.9.0
     """
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as folder:
         report = asyncio.run(_plan_example(read_settings(), keep or Path(folder) / "shop"))
@@ -67,7 +67,7 @@ def _describe_kinds(report: CommitReport) -> str:
 
 def _format_next_steps(exit_code: int, folder: Path | None) -> str:
     purpose, command = (
-        ("To plan your own changes to the example", f"plan -f {folder}/inventory.yaml")
+        ("To plan your own changes to the example", f"plan -f {folder}/foretell.yaml")
         if folder
         else ("To change this repository and plan it", "demo --keep /tmp/shop")
     )
@@ -80,6 +80,6 @@ To do the same on a server: {get_command_name()} serve --demo"""
 async def _plan_example(settings: Settings, folder: Path) -> CommitReport:
     helm = await find_demo_helm(settings)
     repository = await make_repository(folder)
-    options = LocalPlanOptions(repository.path / "inventory.yaml", BASE_TAG, HEAD_TAG)
+    options = LocalPlanOptions(repository.path / "foretell.yaml", BASE_TAG, HEAD_TAG)
     with show_progress() as progress:
         return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))

@@ -46,7 +46,7 @@ async def create_example(backend: "Backend") -> Path:
     folder = _get_repository_folder(backend.settings)
     shutil.rmtree(folder, ignore_errors=True)
     await make_repository(folder)
-    file = folder / "inventory.yaml"
+    file = folder / "foretell.yaml"
     file.write_text(add_repository_fields(file.read_text(), folder))
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)

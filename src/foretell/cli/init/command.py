@@ -16,12 +16,12 @@ from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.cli.repository import discover_work_tree
 from foretell.discovery.inventory import is_enabled
-from foretell.discovery.revisions import DEFAULT_FILE
 from foretell.discovery.starter import format_starter_inventory
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import load_inventory
-from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.summary import format_target_name
 from foretell.reasons import Reason
@@ -51,11 +51,12 @@ def init(
 
       foretell init
 
-      foretell init --file deploy/inventory.yaml --no-plan
+      foretell init --file deploy/foretell.yaml --no-plan
     """
     if os.path.lexists(file) and not force:
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
     root = find_work_tree(file.resolve().parent)
+    _reject_second_inventory(file)
     repository = asyncio.run(discover_work_tree(root, DiscoveryModel()))
     if not repository.targets:
         raise InvalidRequest(
@@ -84,6 +85,15 @@ def init(
     typer.echo(f"\nCheck {file}, and commit both files. Then change a file, and run:\n")
     typer.echo(f"    {get_command_name()} plan{option}")
     raise CommandExit(exit_code)
+
+
+def _reject_second_inventory(file: Path) -> None:
+    """Raise InvalidRequest if the directory has an inventory under the other default name."""
+    existing = InventoryLocator((Path(file.name),)).find_relative(file.parent.resolve())
+    if existing and existing.name != file.name:
+        raise InvalidRequest(
+            f"{file.parent / existing} already configures Foretell: rename it to {file}"
+        )
 
 
 def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]) -> int:

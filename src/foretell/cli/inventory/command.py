@@ -11,7 +11,7 @@ import typer
 from foretell.cli.client import open_client
 from foretell.cli.inventory import discover, import_argocd, schema
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
-from foretell.cli.repository import add_discovered_items, discover_work_tree
+from foretell.cli.repository import add_discovered_items, discover_work_tree, find_default_files
 from foretell.errors import InvalidRequest, NotFound, Problem
 from foretell.inventory.load import (
     DeploymentTargets,
@@ -19,7 +19,7 @@ from foretell.inventory.load import (
     find_inventory_files,
     load_inventory,
 )
-from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.kubernetes.ignore_rules import check_jq
 from foretell.model.inventory import Inventory
 from foretell.planning.approvers import check_approvers
@@ -33,19 +33,25 @@ app.add_typer(import_argocd.app, name="import")
 app.command("discover")(discover.discover)
 app.command("schema")(schema.schema)
 
-Files = Annotated[list[Path], typer.Argument(help="YAML files, or folders of them.")]
-DEFAULT_FILES = [Path("inventory.yaml")]
+Files = Annotated[
+    list[Path],
+    typer.Argument(
+        default_factory=find_default_files,
+        show_default=DEFAULT_FILE,
+        help="YAML files, or folders of them.",
+    ),
+]
 _MAX_LISTED = 20
 
 
 @app.command("validate")
-def validate(files: Files = DEFAULT_FILES) -> None:
+def validate(files: Files) -> None:
     """Check inventory files, and count the targets.
 
     Shows each problem with file, line and field. To check policy rules, use `foretell policy
     check`.
 
-    Example:  foretell inventory validate inventory.yaml
+    Example:  foretell inventory validate
     """
     loaded = _load_and_check(files, allows_discovery=True)
     _check_lists(loaded.discovery, files[0])
@@ -94,7 +100,7 @@ def _describe_targets(selection: DeploymentTargets) -> str:
 
 @app.command("diff")
 def diff(
-    files: Files = DEFAULT_FILES,
+    files: Files,
     server: ServerOption = DEFAULT_SERVER,
     token: TokenOption = "",
 ) -> None:
@@ -107,7 +113,7 @@ def diff(
 
 @app.command("apply")
 def apply(
-    files: Files = DEFAULT_FILES,
+    files: Files,
     create_workspace: Annotated[
         bool,
         typer.Option(

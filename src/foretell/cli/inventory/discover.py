@@ -9,9 +9,9 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import discover_work_tree
+from foretell.cli.repository import discover_work_tree, warn_about_old_name
 from foretell.discovery.inventory import is_enabled, list_stack_ambiguities
-from foretell.discovery.revisions import DiscoveredRepository, choose_inventory_path
+from foretell.discovery.revisions import DiscoveredRepository
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
 from foretell.discovery.target import DiscoveredTarget
 from foretell.inventory.load import load_inventory
@@ -56,10 +56,10 @@ def discover(
 
       foretell inventory discover --output yaml > deployments.yaml
     """
-    root, paths = locate_inventory(file)
-    path = choose_inventory_path(paths, root)
-    has_inventory = file or (root / path).exists()
-    settings = load_inventory([root / path]).discovery if has_inventory else DiscoveryModel()
+    root, locator = locate_inventory(file)
+    warn_about_old_name(locator, root)
+    path = locator.find(root) or file
+    settings = load_inventory([path]).discovery if path else DiscoveryModel()
     repository = asyncio.run(discover_work_tree(root, settings))
     if output is DiscoveryOutput.YAML:
         _print_inventory(repository)

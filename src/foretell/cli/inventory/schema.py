@@ -7,14 +7,14 @@ import typer
 
 from foretell.system.settings import read_settings
 
-SCHEMA_FILE: Final = ".inventory.schema.json"
+SCHEMA_FILE: Final = ".foretell.schema.json"
 """The name of the copy next to an inventory. It works offline, and knows the installed plug-ins."""
 
 
 def schema() -> None:
     """Print the JSON Schema of inventory files, for editors.
 
-    Example:  foretell inventory schema > .inventory.schema.json
+    Example:  foretell inventory schema > .foretell.schema.json
     """
     typer.echo(format_schema())
 

@@ -151,7 +151,7 @@ InventoryOption = Annotated[
         "--file",
         "-f",
         metavar="PATH",
-        show_default="inventory.yaml, if it exists",
+        show_default="foretell.yaml, if it exists",
         help="The inventory: a file or a folder.",
     ),
 ]

@@ -12,7 +12,6 @@ from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.progress import ProgressCallback
-from foretell.discovery.revisions import find_inventory
 from foretell.engine.agent.registry import has_plugin_agents
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
@@ -35,6 +34,7 @@ from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.tree import WORKTREE
 from foretell.terraform.local.settings import TerraformSettings
+from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
 
 
@@ -118,20 +118,23 @@ async def plan_job(
     sandbox: Isolation,
 ) -> CommitReport:
     """Compare the tip of the target branch with the result of the merge, as a server does."""
-    root, paths = locate_inventory(options.inventory)
+    root, locator = locate_inventory(options.inventory)
     base, head = await _find_revisions(job, options, root, settings)
     checkouts = CheckoutProvider(make_agent_settings(settings, trusted=False, in_pipeline=True))
     merged = await checkouts.merge(head)
     changes = await checkouts.compare(base, merged)
-    files = PullRequestFiles(base, merged, changes, await read_origin(root), paths)
+    files = PullRequestFiles(base, merged, changes, await read_origin(root), locator)
     with reject_expensive_input("finding the deployments of the repository"):
         change = await sandbox.run(read_pull_request, files)
-    path = Path(change.inventory_path)
+    for warning in change.warnings:
+        typer.echo(escape_invisible(f"warning: {warning}"), err=True)
+
+    path = change.inventory_paths[0]
     if not any(os.path.exists(folder / path) for folder in (changes.base, changes.head)):
-        if find_inventory(root, path):
+        if uncommitted := locator.find_relative(root):
             raise InvalidRequest(
-                f"{path} isn't committed, but a pull request is planned with the inventory of its "
-                "target branch: commit it"
+                f"{uncommitted} isn't committed, but a pull request is planned with the inventory "
+                "of its target branch: commit it"
             )
         if options.inventory:
             raise make_missing_inventory_error(options.inventory)

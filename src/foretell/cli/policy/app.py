@@ -26,11 +26,12 @@ from foretell.cli.policy.inputs import (
     fetch_policy_inputs,
     record_examples,
 )
-from foretell.cli.repository import add_discovered_items
+from foretell.cli.repository import add_discovered_items, find_default_files
 from foretell.engine.agent.registry import has_plugin_agents
 from foretell.engine.validate import evaluate_rules
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory, load_inventory, make_policy_scope
+from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.selectors import make_matcher
 from foretell.model.inventory import Inventory, Policy, PolicyRule
 from foretell.model.plan import PlanId, PlanRequest
@@ -60,9 +61,13 @@ TargetOption = Annotated[
 ]
 
 Files = Annotated[
-    list[Path], typer.Argument(help="Rules (.rego) or inventory files, or folders of either.")
+    list[Path],
+    typer.Argument(
+        default_factory=find_default_files,
+        show_default=DEFAULT_FILE,
+        help="Rules (.rego) or inventory files, or folders of either.",
+    ),
 ]
-DEFAULT_FILES = [Path("inventory.yaml")]
 
 
 def _make_opa() -> Opa:
@@ -70,7 +75,7 @@ def _make_opa() -> Opa:
 
 
 @app.command("check")
-def check(files: Files = DEFAULT_FILES) -> None:
+def check(files: Files) -> None:
     """Compile rules, and list the targets of policies.
 
     Shows errors with their line, and exits with 1. A reference to an unknown input field is
@@ -80,7 +85,7 @@ def check(files: Files = DEFAULT_FILES) -> None:
 
       foretell policy check policies/
 
-      foretell policy check inventory.yaml
+      foretell policy check foretell.yaml
     """
     inventory = read_inventory(files, discovers=True)
     policies = [*_read_standalone_policies(files), *inventory.policies]
@@ -189,7 +194,7 @@ async def _run_tests(files: Mapping[str, str]) -> tuple[int, int]:
 
 @app.command("eval")
 def evaluate(  # noqa: PLR0913 - a command's options are its parameters
-    files: Files = DEFAULT_FILES,
+    files: Files,
     plan: PlanOption = "",
     target: TargetOption = "",
     workspace: WorkspaceOption = "",

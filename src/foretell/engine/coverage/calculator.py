@@ -107,8 +107,8 @@ class CoverageCalculator:
     """Computes the coverage of changed files, given the finished plans.
 
     `all_inputs` has all deployments of the repository, including those without a plan.
-    `inventory_path` is the inventory's file or folder. The methods parse files of the
-    repository, so a server calls them in its sandbox.
+    `inventory_paths` has the inventory's file or folder in each revision. The methods parse files
+    of the repository, so a server calls them in its sandbox.
     """
 
     def __init__(
@@ -116,10 +116,10 @@ class CoverageCalculator:
         plans: Sequence[PlanReport],
         all_inputs: Sequence[PlanInputs],
         files: ComparedFiles,
-        inventory_path: str,
+        inventory_paths: Sequence[str],
     ) -> None:
         self._files = files
-        self._inventory_path = posixpath.normpath(inventory_path)
+        self._inventory_paths = [posixpath.normpath(path) for path in inventory_paths]
         definitions = {item.deployment.slug: _list_definitions(item, files) for item in all_inputs}
         self._readers = [
             _Reader(definitions[plan.deployment_slug], rollup.target, agent)
@@ -203,9 +203,11 @@ class CoverageCalculator:
 
         An inventory's folder may also have charts, so only files without a tool around them count.
         """
-        if path.endswith(".rego") or path == self._inventory_path:
+        if path.endswith(".rego") or path in self._inventory_paths:
             return True
-        is_in_folder = self._inventory_path == "." or path.startswith(f"{self._inventory_path}/")
+        is_in_folder = any(
+            root == "." or path.startswith(f"{root}/") for root in self._inventory_paths
+        )
         return is_in_folder and classify_file(path, self._files) in (
             InputType.YAML,
             InputType.VALUES,

@@ -28,6 +28,7 @@ from foretell.text.durations import format_duration
 from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
+DEFAULT_FILE = "foretell.yaml"
 OLD_STACK_PATHS_KEY = "folders"
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
@@ -181,7 +182,7 @@ class PlanSettingsModel(StrictModel):
 class RepositoryModel(StrictModel):
     url: str | dict[Literal["env", "file"], str]
     """The repository's URL, or a secret reference to it."""
-    inventory: Name = "inventory.yaml"
+    inventory: Name = DEFAULT_FILE
     """The path of its inventory."""
     allowed_sources: list[str | dict[Literal["env", "file"], str]] = []
     """The remote charts, bases and files that it may refer to."""

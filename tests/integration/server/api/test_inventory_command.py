@@ -17,11 +17,11 @@ async def file(
     idle_api: ApiHarness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[str]:
     """The inventory's path. Also sets the server's URL and an instance admin's token."""
-    (tmp_path / "inventory.yaml").write_text(INVENTORY)
+    (tmp_path / "foretell.yaml").write_text(INVENTORY)
     monkeypatch.setenv("FORETELL_TOKEN", idle_api.tokens["root"])
     async with serve_locally(idle_api.app) as address:
         monkeypatch.setenv("FORETELL_URL", address)
-        yield str(tmp_path / "inventory.yaml")
+        yield str(tmp_path / "foretell.yaml")
 
 
 async def test_a_missing_workspace_is_created_only_with_the_option(

@@ -27,7 +27,7 @@ CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 
 @pytest.fixture
 async def shop(database: str, tmp_path: Path) -> AsyncIterator[HostedRepository]:
-    files = {"inventory.yaml": json.dumps(INVENTORY), "app/theme.yaml": make_config_map("theme")}
+    files = {"foretell.yaml": json.dumps(INVENTORY), "app/theme.yaml": make_config_map("theme")}
     async with host_repository(database, tmp_path, files) as shop:
         await shop.apply({"repository": {"url": shop.url}})
         yield shop

@@ -67,7 +67,7 @@ def test_each_path_is_a_deployment_and_each_application_a_target() -> None:
     document = build_inventory(
         applications, server="https://argo.example.com", repository="shop/platform"
     )
-    inventory = parse_inventory({"inventory.yaml": dump(document)}).inventory
+    inventory = parse_inventory({"foretell.yaml": dump(document)}).inventory
     assert [deployment.slug for deployment in inventory.deployments] == ["charts-web", "plain"]
     assert [environment.name for environment in inventory.environments] == ["eu", "us"]
     matches = make_matcher()
@@ -115,7 +115,7 @@ def test_text_in_an_application_is_not_read_as_a_reference_or_template() -> None
     document = build_inventory(
         [application], server="https://argo.example.com", repository="shop/platform"
     )
-    (resource,) = parse_inventory({"inventory.yaml": dump(document)}).inventory.resources
+    (resource,) = parse_inventory({"foretell.yaml": dump(document)}).inventory.resources
     text = resource.config["application"]
     assert isinstance(text, str)
     (manifest,) = load_documents(text, source="application")

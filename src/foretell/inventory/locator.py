@@ -1,0 +1,128 @@
+"""Find a repository's inventory in a checkout.
+
+The default file is `foretell.yaml`. Its former name, `inventory.yaml`, is still read, because
+ignoring it would drop its rules. Each checkout resolves the name on its own, so a pull request that
+only renames the file has the same inventory in both revisions.
+"""
+
+import os
+import re
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Final, Self
+
+from foretell.errors import InvalidRequest
+from foretell.inventory.load.build import LIMITS
+from foretell.inventory.load.schema import DEFAULT_FILE, InventoryModel
+from foretell.system.tree import safe_join_tree
+from foretell.text.yaml import load_documents
+
+OLD_FILE: Final = "inventory.yaml"
+DEFAULT_NAMES: Final = (DEFAULT_FILE, OLD_FILE)
+_KEYS: Final = [field.alias or name for name, field in InventoryModel.model_fields.items()]
+_KEY_IN_TEXT: Final = re.compile(rf"(?m)^(?:{'|'.join(_KEYS)})\b|planValidationOpa|\bapprovers\b")
+"""Matches a top-level key in invalid YAML. Rules and approvers count at any indentation."""
+_TYPO_SIMILARITY: Final = 0.85
+
+
+@dataclass(frozen=True, slots=True)
+class InventoryLocator:
+    """The paths at which an inventory may be.
+
+    Its methods raise InvalidRequest if a checkout has both default names, and AgentRejected if a
+    symbolic link leads out of the checkout.
+
+    Attributes:
+        paths: The candidates in order of preference, relative to the repository. A path with one
+            of the `DEFAULT_NAMES` also stands for the other name in the same directory.
+        is_explicit: Whether the user has passed the path. If so, it wins over the other name.
+    """
+
+    paths: tuple[Path, ...] = (Path(DEFAULT_FILE),)
+    is_explicit: bool = False
+
+    def narrow(self, *checkouts: Path) -> Self:
+        """Keep only the first candidate that exists, trying the checkouts in order.
+
+        Pass the base first, so that a change can't escape its policies with another candidate.
+        """
+        for checkout in checkouts:
+            for path in self.paths:
+                if self._resolve_name(checkout, path):
+                    return replace(self, paths=(path,))
+        return replace(self, paths=self.paths[:1])
+
+    def find_relative(self, checkout: Path) -> Path | None:
+        """Return the inventory's path in the repository, or None if the checkout has none."""
+        resolved = (self._resolve_name(checkout, path) for path in self.paths)
+        return next(filter(None, resolved), None)
+
+    def find(self, checkout: Path) -> Path | None:
+        """Return the file or directory to load, with links resolved, or None if there is none."""
+        path = self.find_relative(checkout)
+        return None if path is None else _follow_links(checkout, path)
+
+    def list_paths(self, *checkouts: Path) -> tuple[str, ...]:
+        """Return the distinct paths that the checkouts use, or else the first candidate."""
+        paths = list(filter(None, map(self.find_relative, checkouts))) or self.paths[:1]
+        return tuple(dict.fromkeys(path.as_posix() for path in paths))
+
+    def list_warnings(self, checkout: Path) -> list[str]:
+        """Return a warning if the checkout uses the former name, unless the user has passed it."""
+        path = self.find_relative(checkout)
+        if path is None or path.name != OLD_FILE or (self.is_explicit and path in self.paths):
+            return []
+        return [f"the name {path} is deprecated: rename it to {path.with_name(DEFAULT_FILE)}"]
+
+    def _resolve_name(self, checkout: Path, path: Path) -> Path | None:
+        exists = os.path.exists(checkout / path)
+        if path.name not in DEFAULT_NAMES or (exists and self.is_explicit):
+            return path if exists else None
+
+        new_path = path.with_name(DEFAULT_FILE)
+        old_path = path.with_name(OLD_FILE)
+        has_new = os.path.exists(checkout / new_path)
+        if not _has_inventory_at(checkout, old_path):
+            return new_path if has_new else None
+        if has_new:
+            raise InvalidRequest(
+                f"both {new_path} and {old_path} configure Foretell: move the settings of "
+                f"{old_path} into {new_path}, and delete it"
+            )
+        return old_path
+
+
+def _follow_links(checkout: Path, path: Path) -> Path:
+    return checkout / safe_join_tree(checkout, str(path)).relative_to(checkout.resolve())
+
+
+def _has_inventory_at(checkout: Path, path: Path) -> bool:
+    if not os.path.exists(checkout / path):
+        return False
+
+    file = _follow_links(checkout, path)
+    return not file.is_file() or _is_inventory_format(file.read_text("utf-8", "replace"))
+
+
+def _is_inventory_format(text: str) -> bool:
+    """Return False for another tool's file, such as Ansible's hosts or a Kubernetes manifest.
+
+    A broken or misspelled inventory counts, so that loading it reports the mistake.
+
+    >>> _is_inventory_format("all: {hosts: {db: {}}}")
+    False
+    >>> _is_inventory_format("polices: []")
+    True
+    """
+    try:
+        documents = load_documents(text, source=OLD_FILE, limits=LIMITS)
+    except InvalidRequest:
+        return _KEY_IN_TEXT.search(text) is not None
+
+    content = documents[0].value if documents else None
+    if not content:
+        return True
+    if not isinstance(content, dict):
+        return False
+    return any(get_close_matches(str(key), _KEYS, cutoff=_TYPO_SIMILARITY) for key in content)
