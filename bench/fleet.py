@@ -163,7 +163,7 @@ def _count_programs(log: bytes) -> Counter[str]:
 
 
 def _count_changed_targets(output: Any) -> int:
-    plans = output if isinstance(output, list) else [output]
+    plans = output["plans"]
     return sum(target["hasChanges"] is not False for plan in plans for target in plan["targets"])
 
 

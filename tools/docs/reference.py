@@ -15,6 +15,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Literal, get_args, get_origin
 
+import msgspec
 import typer
 from pydantic import BaseModel, ByteSize
 from pydantic.fields import FieldInfo
@@ -30,11 +31,13 @@ from foretell.inventory.load.schema import InventoryModel
 from foretell.model.diagnostic import ASSUMPTIONS, INFORMATIONAL
 from foretell.model.finding import Check
 from foretell.reasons import Reason
+from foretell.report.document import CommitDocument
 from foretell.system.settings import PREFIX, Settings
 from foretell.text.durations import format_duration
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "docs" / "reference"
+PLAN_SCHEMA = FOLDER / "plan.schema.json"
 MARKER = "<!-- `make reference` generates the rest of this page from the code. -->\n"
 SERVER_OPTIONS = ("--server", "--token")
 """Options of many commands, which the page explains once."""
@@ -241,6 +244,13 @@ def generate_page(name: str) -> str:
     return introduction + MARKER + "\n".join(PAGES[name]()) + "\n"
 
 
+def generate_plan_schema() -> str:
+    """Return the JSON Schema for the output of a local `foretell plan -o json`."""
+    dialect = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
+    return json.dumps(dialect | msgspec.json.schema(CommitDocument), indent=2) + "\n"
+
+
 if __name__ == "__main__":
     for page in PAGES:
         (FOLDER / page).write_text(generate_page(page))
+    PLAN_SCHEMA.write_text(generate_plan_schema())

@@ -1,30 +1,22 @@
 """Write reports to standard output, as a table, Markdown, HTML or JSON."""
 
 import sys
-from dataclasses import replace
 from typing import Any
-from uuid import uuid4
 
 from foretell.cli.options import Output
 from foretell.model.commit import CommitReport
-from foretell.model.plan import PlanId, PlanStatus
-from foretell.model.summary import PlanReport
 from foretell.report.terminal import make_console, print_report
-from foretell.system.clock import SystemClock
 from foretell.text.invisible import escape_invisible
 
 
 def write_report(report: CommitReport, output: Output) -> None:
-    """Write the report to standard output. JSON has one plan as an object, and others as a list."""
+    """Write the report to standard output."""
     # Each format is imported only when it's needed, because the imports are slow.
     match output:
         case Output.JSON:
-            from foretell.report.document import make_commit_documents
+            from foretell.report.document import make_commit_document
 
-            if report.files and not report.plans:  # only a plan can list the files
-                report = replace(report, plans=(_make_empty_plan(report),))
-            documents = make_commit_documents(report)
-            write_json(documents[0] if len(documents) == 1 else documents)
+            write_json(make_commit_document(report))
         case Output.MARKDOWN:
             from foretell.report.markdown.commit import format_commit_comment
 
@@ -37,32 +29,14 @@ def write_report(report: CommitReport, output: Output) -> None:
             print_report(make_console(), report)
 
 
-def _make_empty_plan(report: CommitReport) -> PlanReport:
-    """Return a completed plan without a deployment or targets."""
-    now = SystemClock().now()
-    return PlanReport(
-        id=PlanId(str(uuid4())),
-        workspace="",
-        deployment_id="",
-        deployment_slug="",
-        deployment_name="",
-        tag=report.tag,
-        status=PlanStatus.COMPLETED,
-        created_at=now,
-        completed_at=now,
-        expires_at=now,
-        summary=report.summary,
-    )
-
-
 def write_stored_plan(report: CommitReport, output: Output) -> None:
     """Write a server's plan. Its JSON and its Markdown are those of the API and of the comment."""
     (plan,) = report.plans
     match output:
-        case Output.JSON if report.risk is None:
-            from foretell.report.document import make_report_document
+        case Output.JSON:
+            from foretell.report.document import encode_report
 
-            write_json(make_report_document(plan))
+            write(escape_invisible(encode_report(plan, commit=report).decode()))
         case Output.MARKDOWN if not report.lists_files:
             from foretell.report.markdown.comment import format_comment
 

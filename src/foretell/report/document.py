@@ -370,9 +370,9 @@ class PlanDocument(Document, kw_only=True):
     lists the unfinished TerraformPlans whose hash matches a result. It's null if the server can't
     read the cluster.
 
-    A completed plan has the report's first line as `headline`, the check's `conclusion` and the
-    `risk`. `foretell plan --local` and a server's plan of a whole repository also set
-    `changedFiles`, `ambiguities` and any `inventoryChanges`.
+    In the API, a completed plan has the report's first line as `headline`, the check's
+    `conclusion` and the `risk`. The plan of a whole repository also has `changedFiles`. The output
+    of a local plan has these four fields only once, beside `plans`.
     """
 
     id: Id
@@ -400,6 +400,23 @@ class PlanDocument(Document, kw_only=True):
     headline: str | msgspec.UnsetType = msgspec.UNSET
     conclusion: Conclusion | msgspec.UnsetType = msgspec.UNSET
     risk: Risk | msgspec.UnsetType = msgspec.UNSET
+
+
+class CommitDocument(Document, kw_only=True):
+    """The JSON output of a local plan, with one plan for each deployment.
+
+    `formatVersion` increases if a field is removed or changes its meaning, but not for a new field.
+    `ambiguities` and `inventoryChanges` are present only if there are any.
+    """
+
+    format_version: Literal[1]
+    headline: str
+    conclusion: Conclusion | None
+    risk: Risk | None
+    changed_files: tuple[ChangedFileDocument, ...]
+    ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    plans: tuple[PlanDocument, ...]
 
 
 class PlanEndDocument(Document, kw_only=True):
@@ -514,10 +531,38 @@ def make_report_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> 
     )
 
 
-def make_commit_documents(report: CommitReport) -> list[PlanDocument]:
-    """Return a document for each plan, with the changed files that aren't only other plans'."""
-    headline = ReportLayout(report).headline.text
-    return [_add_commit(make_report_document(plan), report, headline) for plan in report.plans]
+def make_commit_document(report: CommitReport) -> CommitDocument:
+    """Return the document of a local plan. Its shape doesn't depend on the number of plans."""
+    inventory_changes = report.inventory_changes or msgspec.UNSET
+    plans = tuple(
+        msgspec.structs.replace(
+            make_report_document(plan),
+            ambiguities=report.ambiguities,
+            inventory_changes=inventory_changes,
+        )
+        for plan in report.plans
+    )
+
+    return CommitDocument(
+        format_version=1,
+        headline=ReportLayout(report).headline.text,
+        conclusion=report.conclusion,
+        risk=report.risk,
+        changed_files=tuple(map(_make_file_document, report.files)),
+        ambiguities=report.ambiguities or msgspec.UNSET,
+        inventory_changes=inventory_changes,
+        plans=plans,
+    )
+
+
+def _make_file_document(file: ChangedFile) -> ChangedFileDocument:
+    return ChangedFileDocument(
+        path=file.path,
+        coverage=file.coverage,
+        targets=file.targets,
+        note=file.note,
+        blocks=file.blocks or msgspec.UNSET,
+    )
 
 
 def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> PlanDocument:
@@ -526,15 +571,7 @@ def _add_commit(document: PlanDocument, commit: CommitReport, headline: str) -> 
     for file in commit.files:
         readers = tuple(id for id in file.targets if id in target_ids)
         if readers or not file.targets:
-            files.append(
-                ChangedFileDocument(
-                    path=file.path,
-                    coverage=file.coverage,
-                    targets=readers,
-                    note=file.note,
-                    blocks=file.blocks or msgspec.UNSET,
-                )
-            )
+            files.append(_make_file_document(replace(file, targets=readers)))
     return msgspec.structs.replace(
         document,
         changed_files=tuple(files) if commit.lists_files else msgspec.UNSET,

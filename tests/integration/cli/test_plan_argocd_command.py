@@ -107,7 +107,7 @@ def test_the_commit_and_repository_come_from_the_clone(
     """The command uses the checked out commit, its origin and the branch of `--base`."""
     assert run(["plan", "--argocd", address, "--base", "main", "--output", "json"]) == 0
     output = capsys.readouterr()
-    plan = json.loads(output.out)
+    (plan,) = json.loads(output.out)["plans"]
     assert plan["version"]["tag"] == run_git(clone, "rev-parse", "topic")
     assert [(target["resourceName"], target["hasChanges"]) for target in plan["targets"]] == [
         ("web", True)
@@ -137,8 +137,7 @@ def run_plan(address: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]
     exit_code = run(["plan", "--argocd", address, "--base", "main", "--output", "json"])
     output = capsys.readouterr()
     assert exit_code == 0, output.out
-    plans = json.loads(output.out)
-    plans = plans if isinstance(plans, list) else [plans]
+    plans = json.loads(output.out)["plans"]
     return {target["resourceName"]: target for plan in plans for target in plan["targets"]}
 
 

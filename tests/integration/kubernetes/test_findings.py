@@ -47,7 +47,7 @@ def plan(capsys: pytest.CaptureFixture[str]) -> tuple[int, list[str]]:
     code = run(["plan", "--local", "--base", "HEAD", "-o", "json"])
     return code, [
         f"{target['resourceName']}: {item['severity']} {item['check']} {item['object']}"
-        for target in json.loads(capsys.readouterr().out)["targets"]
+        for target in json.loads(capsys.readouterr().out)["plans"][0]["targets"]
         for item in target["findings"]
         if item["check"] != "not-checked"
     ]

@@ -70,9 +70,10 @@ def test_its_files_are_discovered_planned_and_covered(
 ) -> None:
     Path("web.flags").write_text("beta=on")
     Path("old.flags").write_text("beta=on")
-    api, web = plan(capsys)
+    document = plan(capsys)
+    api, web = document["plans"]
     assert [target["affected"] for target in (*api["targets"], *web["targets"])] == [False, True]
     (change,) = web["targets"][0]["diff"]["resources"]
     assert (change["kind"], change["name"]) == ("ConfigMap", "web")
-    coverage = {file["path"]: file["coverage"] for file in web["changedFiles"]}
+    coverage = {file["path"]: file["coverage"] for file in document["changedFiles"]}
     assert coverage == {"web.flags": "planned", "old.flags": "no-input"}

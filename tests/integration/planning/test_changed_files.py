@@ -59,7 +59,7 @@ def test_each_file_has_a_coverage(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_all_also_plans_an_unaffected_target(capsys: pytest.CaptureFixture[str]) -> None:
     assert plan("--all", "-d", "web", "-o", "json") == 0
-    (target,) = json.loads(capsys.readouterr().out)["targets"]
+    (target,) = json.loads(capsys.readouterr().out)["plans"][0]["targets"]
     assert (target["affected"], target["hasChanges"]) == (True, False)
 
 

@@ -179,7 +179,7 @@ async def test_an_edit_that_does_not_depend_on_a_printed_value_has_no_changes(sh
 
     result = await plan_edit(shop, workflow("image.tag"), lines, old="small")
 
-    assert result.plans[0]["conclusion"] == "success"
+    assert result.document["conclusion"] == "success"
     assert {target["hasChanges"] for target in result.targets} == {False}
 
 

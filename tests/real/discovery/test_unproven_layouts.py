@@ -43,7 +43,7 @@ async def test_production_is_planned_although_staging_includes_it(shop: Shop) ->
 
     result = await shop.plan(files, overlay("production", "base", 0))
 
-    assert result.plans[0]["headline"].endswith("replicas 6 → 0 on production")
+    assert result.document["headline"].endswith("replicas 6 → 0 on production")
 
 
 async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> None:
@@ -63,7 +63,7 @@ async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> N
 async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
     result = await shop.plan(CHART, {"chart/values.yaml": "tag: '2'"})
 
-    assert result.plans[0]["headline"] == "web 1 → 2 on defaults"
+    assert result.document["headline"] == "web 1 → 2 on defaults"
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
 
     (errored,) = (target for target in result.targets if target["status"] == "errored")
     assert (result.code, errored["resourceName"]) == (1, "web")
-    assert "defaults" in result.plans[0]["headline"]
+    assert "defaults" in result.document["headline"]
     assert not get_diagnostic(Reason.NEW_ERROR, errored).is_preexisting
 
 
@@ -131,7 +131,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     result = await plan_in_both(shop, database, branches, policies)
 
     assert (result.code, result.risk) == (0, "review")
-    assert result.plans[0]["headline"].endswith("replicas 2 → 3 on deploy/base")
+    assert result.document["headline"].endswith("replicas 2 → 3 on deploy/base")
     diagnostic = result.get_diagnostic(Reason.RENDERED_STANDALONE)
     assert not diagnostic.is_preexisting
     assert diagnostic.detail in result.comment
@@ -158,7 +158,7 @@ async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> Non
 
     result = await shop.plan(files, {TEMPLATE: template.replace("false", "true")})
 
-    assert result.plans[0]["headline"] == "web: paused false → true on chart/north.yaml"
+    assert result.document["headline"] == "web: paused false → true on chart/north.yaml"
 
 
 async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Shop) -> None:

@@ -137,4 +137,4 @@ def test_a_rendered_change_is_never_reported_as_no_changes(
     result = asyncio.run(shop.plan_on_laptop("--no-validate"))
 
     assert result.risk != "none"
-    assert not result.plans[0]["headline"].startswith("No changes")
+    assert not result.document["headline"].startswith("No changes")

@@ -109,7 +109,7 @@ def test_drift_is_found_reported_and_resolved(
 
     gitea.call("POST", f"{repository.path}/issues", VISITOR, title="Mine", body=issue["body"])
     assert run(["drift", "--issue", "-o", "json"]) == 0
-    assert len(json.loads(capfd.readouterr().out)["targets"]) == 2
+    assert len(json.loads(capfd.readouterr().out)["plans"][0]["targets"]) == 2
     assert list_issues()[0] == issue
 
     apply("network")

@@ -79,8 +79,7 @@ def run_plan(
         output = capsys.readouterr()
         assert exit_code == code, output.err
         assert argo_cd.list_temporary_applications() == set()
-        plans = json.loads(output.out)
-        plans = plans if isinstance(plans, list) else [plans]
+        plans = json.loads(output.out)["plans"]
         return [target for plan in plans for target in plan["targets"]]
 
     return plan

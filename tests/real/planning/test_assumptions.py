@@ -68,7 +68,7 @@ def plan(shop: Shop, database: str) -> Plan:
         run = asyncio.run(plan_in_both(shop, database, shop.propose(files, edits), policies))
         assert_absent(CANARY, run.text)
         assert not run.plans[0]["ambiguities"]
-        changed = {file["path"]: file for item in run.plans for file in item["changedFiles"]}
+        changed = run.changed_files
         return run.code, run.targets, list(changed.values())
 
     return run_plan

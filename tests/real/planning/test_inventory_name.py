@@ -21,8 +21,8 @@ async def test_a_pure_rename_changes_nothing(shop: Shop, database: str) -> None:
     branches = shop.propose(APP | {"inventory.yaml": SETTINGS}, rename)
 
     for run in (await shop.plan_on_laptop(), await plan_in_both(shop, database, branches)):
-        assert (run.plans[0]["conclusion"], run.targets) == ("success", [])
-        assert run.plans[0]["headline"].startswith("No changes")
+        assert (run.document["conclusion"], run.targets) == ("success", [])
+        assert run.document["headline"].startswith("No changes")
         assert run.risk == "review"  # CODEOWNERS may not protect the new name yet
         assert {file["coverage"] for file in run.changed_files.values()} == {"configuration"}
         assert "deprecated" not in run.log

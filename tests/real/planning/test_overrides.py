@@ -98,7 +98,7 @@ class Review:
         output = self.shop.capsys.readouterr()
         assert_absent("canary", "".join(output) + str([call.body for call in self.github.calls]))
         document = json.loads(output.out)
-        risk = str((document[0] if isinstance(document, list) else document)["risk"])
+        risk = str(document["risk"])
         assert bool(code) == (risk == "blocked")
         return risk
 

@@ -196,7 +196,7 @@ async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, datab
 async def test_a_line_names_its_path(shop: Shop, files: Files, path: str, file: str) -> None:
     line = "{name: till, environments: [live], namespace: 'shop-{{ environment.name }}'}"
     result = await plan(shop, files, {file: BLUE}, f"'{path}': {line}")
-    assert re.fullmatch(r"till\b.* on live", result.plans[0]["headline"])
+    assert re.fullmatch(r"till\b.* on live", result.document["headline"])
     assert [change["namespace"] for change in result.changes] == ["shop-live"]
 
 
@@ -322,7 +322,7 @@ async def test_init_starts_from_what_ci_runs(shop: Shop) -> None:
     assert "# apps/web/prod: [prod]" in text
     assert_absent("canary-Zq81", text)
     result = await shop.plan_on_laptop("--no-validate")
-    assert re.fullmatch(r"web\b.* on prod", result.plans[0]["headline"])
+    assert re.fullmatch(r"web\b.* on prod", result.document["headline"])
     assert [change["namespace"] for change in result.changes] == ["store"]
 
 

@@ -31,7 +31,7 @@ async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) 
 
     result = await shop.plan(files, {"apps/web/namespace.yaml": manifest("Namespace", "web")})
 
-    assert result.plans[0]["headline"] == "web changes"
+    assert result.document["headline"] == "web changes"
 
 
 @pytest.mark.parametrize(
@@ -116,5 +116,5 @@ async def test_a_submodule_is_not_covered_only_if_something_refers_to_it(
 
     result = await shop.plan_on_laptop("--no-validate")
 
-    coverage = {file["path"]: file["coverage"] for file in result.plans[0]["changedFiles"]}
+    coverage = {file["path"]: file["coverage"] for file in result.document["changedFiles"]}
     assert coverage["images"] == ("not-covered" if is_warned else "no-input")

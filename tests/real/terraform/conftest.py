@@ -51,7 +51,7 @@ def plan(repository: StackRepository, capsys: pytest.CaptureFixture[str]) -> Pla
         document = json.loads(output.out)
         return {
             _name_target(plan, target): target
-            for plan in (document if isinstance(document, list) else [document])
+            for plan in document["plans"]
             for target in plan["targets"]
         }
 

@@ -99,7 +99,7 @@ class Repository:
 
     def plan(self, base: str = "HEAD", code: int = 0) -> Any:
         output = self.run(f"plan --local --base {base} --head HEAD -o json", code)
-        (target,) = json.loads(output)["targets"]
+        (target,) = json.loads(output)["plans"][0]["targets"]
         return target
 
     def approve(self) -> str:

@@ -99,7 +99,8 @@ def run_plan(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, 
     code = run(["plan", "--local", "--output", "json", *arguments])
     output = capsys.readouterr()
     assert SECRET not in output.out + output.err
-    return code, json.loads(output.out)
+    (deployment,) = json.loads(output.out)["plans"]
+    return code, deployment
 
 
 def test_a_local_plan_shows_the_changes_of_the_program(

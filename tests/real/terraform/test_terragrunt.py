@@ -60,7 +60,7 @@ class Units(StackRepository):
         output, _ = self.run_foretell("plan", "--local", "-o", "json", "--base", "HEAD~")
         return {
             f"{target['environmentName']}/{plan['deployment']['slug']}": target
-            for plan in json.loads(output)
+            for plan in json.loads(output)["plans"]
             for target in plan["targets"]
             if target["affected"]
         }

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import jsonschema_rs
 import pytest
 
 from foretell.cli.app import run
@@ -21,7 +22,14 @@ from tests.support.forges.ci_jobs import (
     write_event,
 )
 from tests.support.git import Files
+from tests.support.paths import ROOT
 from tests.support.services.github import serve_github
+
+
+def validate_plan_output(document: Any) -> None:
+    """Fail unless the output of a local plan matches the published JSON Schema."""
+    schema = json.loads((ROOT / "docs" / "reference" / "plan.schema.json").read_text())
+    jsonschema_rs.Draft202012Validator(schema).validate(document)
 
 
 def list_diagnostics(*targets: Any) -> list[Diagnostic]:
@@ -44,16 +52,20 @@ def get_diagnostic(reason: Reason, *targets: Any) -> Diagnostic:
 
 @dataclass(frozen=True)
 class Run:
-    """The exit code, the JSON report of each deployment, the comment and the log."""
+    """The exit code, the JSON of a local or a stored plan, the log and the comment."""
 
     code: int
-    plans: list[Any]
+    document: dict[str, Any]
     log: str
     comment: str = ""
 
     @property
+    def plans(self) -> list[Any]:
+        return self.document.get("plans", [self.document])
+
+    @property
     def risk(self) -> str:
-        return str(self.plans[0]["risk"])
+        return str(self.document["risk"])
 
     @property
     def targets(self) -> list[Any]:
@@ -81,7 +93,7 @@ class Run:
     @property
     def changed_files(self) -> dict[str, Any]:
         """The entries of `changedFiles`, by path."""
-        return {file["path"]: file for plan in self.plans for file in plan["changedFiles"]}
+        return {file["path"]: file for file in self.document["changedFiles"]}
 
     @property
     def uncovered_paths(self) -> list[str]:
@@ -95,7 +107,7 @@ class Run:
     @property
     def text(self) -> str:
         """All that it has printed or posted."""
-        return json.dumps(self.plans) + self.log + self.comment
+        return json.dumps(self.document) + self.log + self.comment
 
     def get_diagnostic(self, reason: Reason) -> Diagnostic:
         """Return the only distinct diagnostic with this reason."""
@@ -136,14 +148,15 @@ class Shop:
                     patch.setenv(name, value)
                 result = await self._plan("--local", "--comment", *options)
         comment = "".join(comment.body for comment in github.comments.values())
-        return Run(result.code, result.plans, result.log, comment)
+        return Run(result.code, result.document, result.log, comment)
 
     async def _plan(self, *options: str) -> Run:
         code = await asyncio.to_thread(run, ["plan", *options, "-o", "json"])
         output = self.capsys.readouterr()
         assert output.out, output.err
         document = json.loads(output.out)
-        return Run(code, document if isinstance(document, list) else [document], output.err)
+        validate_plan_output(document)
+        return Run(code, document, output.err)
 
 
 def make_shop(

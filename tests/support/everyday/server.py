@@ -63,7 +63,7 @@ class RepositoryServer:
         page = html.unescape(re.sub("<[^>]*>", "", markup))
         assert plan["headline"].replace("`", "") in page
         assert f"Risk: {plan['risk']}. Check: {plan['conclusion']}." in page
-        return Run(0, [plan], page, "".join(item.body for item in github.comments.values()))
+        return Run(0, plan, page, "".join(item.body for item in github.comments.values()))
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(TIMEOUT):
@@ -112,11 +112,11 @@ def _get_common_text(comment: str) -> str:
 
 def _describe(run: Run) -> dict[str, Any]:
     """Return what the JSON says, without ids, times and hashes."""
-    first = run.plans[0]
-    answer = {key: first[key] for key in ("headline", "conclusion", "risk", "ambiguities")}
+    answer = {key: run.document[key] for key in ("headline", "conclusion", "risk")}
+    answer["ambiguities"] = run.document.get("ambiguities", [])
+    for path, file in run.changed_files.items():
+        answer[path] = file["coverage"], file["note"], file.get("blocks")
     for plan in run.plans:
-        for file in plan["changedFiles"]:
-            answer[file["path"]] = file["coverage"], file["note"], file.get("blocks")
         for target in plan["targets"]:
             slug = target.get("deployment", plan["deployment"]["slug"])
             answer[f"{slug}: {target['environmentName']}/{target['resourceName']}"] = [

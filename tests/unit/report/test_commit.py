@@ -10,8 +10,8 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
-from foretell.model.commit import ChangedFile, CommitReport, Coverage
-from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
+from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
+from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.result import Evidence, Status
 from foretell.model.rollup import ResultState
 from foretell.model.summary import Conclusion, format_target_name
@@ -20,6 +20,7 @@ from foretell.report.document import encode_report, read_report
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
+from tests.support.everyday.plans import validate_plan_output
 from tests.support.report.commits import UNAFFECTED, invoke, make_plan, update
 from tests.support.report.golden_plans import (
     CHANGED,
@@ -100,7 +101,7 @@ def test_a_file_that_is_not_covered_is_never_no_changes(output: Output, capsys) 
 def test_without_a_deployment_a_file_that_is_not_covered_is_reported(capsys) -> None:
     report = CommitReport("1", (), (JSONNET,))
     document = json.loads(show(report, Output.JSON, capsys))
-    assert (document["targets"], document["changedFiles"][0]["coverage"]) == ([], "not-covered")
+    assert (document["plans"], document["changedFiles"][0]["coverage"]) == ([], "not-covered")
     assert (report.choose_exit_code(), report.choose_exit_code(detailed=True)) == (0, 2)
     assert all(JSONNET.path in show(report, output, capsys) for output in READABLE)
 
@@ -113,12 +114,24 @@ def test_without_a_deployment_a_report_names_no_selection(output: Output, capsys
     assert ("foretell inventory discover" in text) is (output is Output.TABLE)
 
 
-def test_each_plan_in_json_has_its_own_files_and_those_of_no_plan(capsys) -> None:
-    read = ChangedFile("web.yaml", Coverage.PLANNED, (TargetId("prod-web0"),))
-    plans = make_plan("web", CHANGED), make_plan("api", UNAFFECTED)
-    documents = json.loads(show(CommitReport("1", plans, (JSONNET, read)), Output.JSON, capsys))
-    paths = [[file["path"] for file in document["changedFiles"]] for document in documents]
-    assert paths == [[JSONNET.path, "web.yaml"], [JSONNET.path]]
+@pytest.mark.parametrize("names", [(), ("web",), ("api", "web")])
+def test_json_is_one_object_for_any_number_of_plans(names: tuple[str, ...], capsys) -> None:
+    plans = tuple(make_plan(name, CHANGED) for name in names)
+    report = CommitReport("1", plans, (JSONNET,), risk=Risk.UNKNOWN)
+
+    document = json.loads(show(report, Output.JSON, capsys))
+
+    validate_plan_output(document)
+    assert list(document) == [
+        "formatVersion",
+        "headline",
+        "conclusion",
+        "risk",
+        "changedFiles",
+        "plans",
+    ]
+    assert (document["risk"], len(document["plans"])) == ("unknown", len(names))
+    assert [file["path"] for file in document["changedFiles"]] == [JSONNET.path]
 
 
 @pytest.mark.parametrize(("name", "group_count"), [("checksum/config", 1), ("key", 2)])

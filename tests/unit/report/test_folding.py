@@ -120,7 +120,7 @@ def test_images_are_listed_before_the_targets(
 ) -> None:
     write_stored_plan(CommitReport.from_plan(make_report(make_update("web", IMAGE))), output)
     text = capsys.readouterr().out
-    first_row = "groups" if output is Output.JSON else "/web"
+    first_row = "changeGroups" if output is Output.JSON else "/web"
     assert text.index("web 2.30.4 → 2.31.0") < text.index(first_row)
 
 
