@@ -16,7 +16,7 @@ from foretell.model.verdict import Verdict, evaluate_findings
 
 
 @dataclass(frozen=True, slots=True)
-class Evaluation:
+class EvaluatedResponse:
     """A response as it's saved, its verdicts, and its applications with theirs."""
 
     response: Done | FinalStatus
@@ -29,7 +29,7 @@ async def evaluate_response(
     policies: Sequence[Policy],
     context: DispatchContext,
     response: Done | FinalStatus,
-) -> Evaluation:
+) -> EvaluatedResponse:
     """Return the verdicts of the findings and of the rules. Only `policies` need a `gate`."""
     response = apply_assumption(context, response)
     if isinstance(response, Done):
@@ -44,7 +44,7 @@ async def evaluate_response(
             policies, context, response, applications
         )
     if isinstance(response, FinalStatus):
-        return Evaluation(response, rule_verdicts)
+        return EvaluatedResponse(response, rule_verdicts)
 
     # The findings come second, so that a revert doesn't get past a rule that reads them.
     evaluated_applications = []
@@ -56,7 +56,7 @@ async def evaluate_response(
         evaluated_applications.append(replace(application, done=done, verdicts=verdicts))
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
     verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
-    return Evaluation(done, verdicts, evaluated_applications)
+    return EvaluatedResponse(done, verdicts, evaluated_applications)
 
 
 def _add_names(done: Done, context: DispatchContext) -> Done:

@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.baseline import add_baseline
-from foretell.engine.evaluation import Evaluation, evaluate_response
+from foretell.engine.evaluation import EvaluatedResponse, evaluate_response
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, Step
 from foretell.engine.undeployed import exempt_undeployed_changes
@@ -84,7 +84,7 @@ async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> boo
 
 
 async def _save_evaluation(
-    tx: Tx, invocation: Invocation, evaluation: Evaluation, now: datetime
+    tx: Tx, invocation: Invocation, evaluation: EvaluatedResponse, now: datetime
 ) -> bool:
     """Save the response with its verdicts, and enqueue `settle`. Return False if it has ended."""
     if isinstance(evaluation.response, Done):

@@ -113,8 +113,13 @@ def test_an_invalid_option_is_explained_in_plain_words(
 @pytest.mark.slow
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
-    steps = "gate.assumptions gate.pull_request kubernetes.gitops.agent kubernetes.helm.pull.logins"
-    imports = "".join(f"import foretell.{name}; " for name in steps.split())
+    steps = (
+        "planning.assumptions",
+        "planning.pull_request",
+        "kubernetes.gitops.agent",
+        "kubernetes.helm.pull.credentials",
+    )
+    imports = "".join(f"import foretell.{name}; " for name in steps)
     code = f"import sys; {imports}print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert not {"httpx", "jinja2", "jwt", "rich", "structlog"}.intersection(modules)

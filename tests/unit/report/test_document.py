@@ -33,7 +33,7 @@ def test_a_document_survives_a_round_trip(seed: int) -> None:
     report = RandomValues(seed).report()
     copy = round_trip(report)
     # Writing replaces invalid Unicode, which changes the digest of the change group.
-    documents = [json.loads(encode_report(side)) | {"groups": []} for side in (report, copy)]
+    documents = [json.loads(encode_report(side)) | {"changeGroups": []} for side in (report, copy)]
     assert documents[0] == documents[1]
     assert encode_report(round_trip(copy)) == encode_report(copy)
 
