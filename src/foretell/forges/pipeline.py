@@ -3,7 +3,6 @@
 To support another forge, add a folder whose module `ci` has a `CiSystem` named `CI_SYSTEM`.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
@@ -23,10 +22,11 @@ from foretell.model.plan import CommitRef, DeploymentId
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import MARKER_LENGTH
 from foretell.report.markdown.commit import format_commit_comment
+from foretell.system.retry import Attempt, call_with_retries
 from foretell.system.settings import Settings
 
 _ID_DIGITS = 32
-_RETRY_SECONDS = (1, 5)
+_MAX_ATTEMPTS = 3
 _MAX_WAIT = timedelta(minutes=2)
 """The job fails if a rate limit lasts longer."""
 T = TypeVar("T")
@@ -226,13 +226,18 @@ async def _write_comment(
 
 async def retry_request(request: Callable[[], Awaitable[T]]) -> T:
     """Send a request, and retry it after an outage or a short rate limit."""
-    for seconds in _RETRY_SECONDS:
-        try:
-            return await request()
-        except Unavailable:
-            await asyncio.sleep(seconds)
-        except RateLimited as error:
-            if error.retry_after > _MAX_WAIT:
-                raise
-            await asyncio.sleep(error.retry_after.total_seconds())
-    return await request()
+    return await call_with_retries(
+        request, attempts=_MAX_ATTEMPTS, should_retry=_is_temporary, compute_delay=_compute_delay
+    )
+
+
+def _is_temporary(attempt: Attempt[T]) -> bool:
+    if isinstance(attempt.error, RateLimited):
+        return attempt.error.retry_after <= _MAX_WAIT
+    return isinstance(attempt.error, Unavailable)
+
+
+def _compute_delay(attempt: Attempt[T]) -> float:
+    if isinstance(attempt.error, RateLimited):
+        return attempt.error.retry_after.total_seconds()
+    return 1 if attempt.index == 0 else 5

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Self
 from urllib.parse import quote
 
@@ -23,6 +23,7 @@ from foretell.errors import InvalidRequest, Unavailable
 from foretell.secrets.masking import MASK, mask_credentials
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
+from foretell.system.retry import Attempt, call_with_retries
 from foretell.text.urls import parse_base_url
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
@@ -50,6 +51,11 @@ class RetryPolicy:
             return min(float(retry_after), max_delay)
         backoff = self.initial_delay.total_seconds() * 2.0 ** min(attempt, 20)
         return min(backoff, max_delay) * random.uniform(0.5, 1.0)
+
+    def compute_delay_after(self, attempt: Attempt["Response"]) -> float:
+        """Return the seconds to wait after a failed attempt, honoring its `Retry-After`."""
+        retry_after = attempt.result.headers.get("retry-after") if attempt.result else None
+        return self.compute_delay(attempt.index, retry_after)
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,20 +209,22 @@ class HttpClient:
 
     async def _send_with_retries(self, request: httpx.Request, *, idempotent: bool) -> Response:
         retry_policy = self._options.retry_policy
-        for attempt in range(retry_policy.attempts - 1):
-            try:
-                response = await self._send(request)
-            except httpx.TransportError as error:
-                if not idempotent and not isinstance(error, _CONNECT_ERRORS):
-                    raise self._convert_error(request.method, request.url.path, error) from error
-                retry_after = None
-            else:
-                if not idempotent or response.status not in retry_policy.statuses:
-                    return response
-                retry_after = response.headers.get("retry-after")
-            await self._sleep(retry_policy.compute_delay(attempt, retry_after))
+
+        def should_retry(attempt: Attempt[Response]) -> bool:
+            if attempt.result:
+                return idempotent and attempt.result.status in retry_policy.statuses
+            if isinstance(attempt.error, _CONNECT_ERRORS):
+                return True  # the server hasn't received the request
+            return idempotent and isinstance(attempt.error, httpx.TransportError)
+
         try:
-            return await self._send(request)
+            return await call_with_retries(
+                partial(self._send, request),
+                attempts=retry_policy.attempts,
+                should_retry=should_retry,
+                compute_delay=retry_policy.compute_delay_after,
+                sleep=self._sleep,
+            )
         except httpx.TransportError as error:
             raise self._convert_error(request.method, request.url.path, error) from error
 

@@ -1,6 +1,5 @@
 """Read, write and watch Kubernetes objects as plain JSON."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
@@ -12,6 +11,7 @@ import msgspec
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.operator.client.config import Context
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
+from foretell.system.retry import Attempt, call_with_retries
 
 Object = dict[str, Any]
 
@@ -151,20 +151,23 @@ class KubernetesClient:
         self, method: str, path: str, body: Any = None, media_subtype: str = "json", **query: str
     ) -> Object:
         """Return the parsed response. Retries after status 429, and with a new token after 401."""
-        for attempt in range(_RETRIES.attempts):
+
+        async def send() -> Response:
             headers = await self._make_auth_headers()
             headers["Content-Type"] = f"application/{media_subtype}"
             response = await self._http.request(
                 method, path, body=body, headers=headers, params=query
             )
-            if response.status == 401 and attempt == 0:
-                self._token = None
-            elif response.status == 429:
-                await asyncio.sleep(
-                    _RETRIES.compute_delay(attempt, response.headers.get("retry-after"))
-                )
-            else:
-                break
+            if response.status == 401:
+                self._token = None  # it may have been rotated
+            return response
+
+        response = await call_with_retries(
+            send,
+            attempts=_RETRIES.attempts,
+            should_retry=_should_retry,
+            compute_delay=_RETRIES.compute_delay_after,
+        )
         if response.status >= 300:
             error_class = _ERRORS.get(
                 response.status, InvalidRequest if response.status < 500 else Unavailable
@@ -183,6 +186,12 @@ async def connect(context: Context) -> AsyncIterator[KubernetesClient]:
     """Yield a client for the context's API server."""
     async with HttpClient(context.server, HttpOptions(tls=context.make_tls_context())) as http:
         yield KubernetesClient(http, context)
+
+
+def _should_retry(attempt: Attempt[Response]) -> bool:
+    """The server rejects these requests before it handles them, so any method can be repeated."""
+    status = attempt.result.status if attempt.result else None
+    return status == 429 or (status == 401 and attempt.index == 0)
 
 
 def _make_type_meta(kind: str) -> Object:

@@ -4,9 +4,10 @@ import asyncio
 import re
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from typing import Any, Protocol
 
 from foretell.engine.agent.errors import mask_errors
@@ -22,6 +23,7 @@ from foretell.errors import (
 )
 from foretell.system.http import HttpClient, Response, RetryPolicy
 from foretell.system.output import tail
+from foretell.system.retry import Attempt, call_with_retries
 
 MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""
@@ -196,14 +198,14 @@ class Connection:
         Returns the last response, whatever its status. Raises Unavailable if the last attempt got
         no response.
         """
-        for attempt in range(MAX_ATTEMPTS - 1):
-            response: Response | None = None
-            with suppress(Unavailable):
-                response = await self._send_within_limits(request)
-            if response is not None and not indicates_overload(response):
-                return response
-            await self._wait_before_retry(attempt, response)
-        return await self._send_within_limits(request)
+        return await call_with_retries(
+            partial(self._send_within_limits, request),
+            attempts=MAX_ATTEMPTS,
+            should_retry=_is_down_or_overloaded,
+            compute_delay=RETRY_POLICY.compute_delay_after,
+            before_sleep=self._pause_other_renders,
+            sleep=self._sleep,
+        )
 
     async def _send_within_limits(self, request: ArgoCdRequest) -> Response:
         if not request.is_render:
@@ -219,13 +221,15 @@ class Connection:
             request.method, request.target, body=request.body, idempotent=True
         )
 
-    async def _wait_before_retry(self, attempt: int, response: Response | None) -> None:
-        """Back off. If the server sent `Retry-After`, pause all other renders too."""
-        retry_after = response.headers.get("retry-after") if response else None
-        delay = RETRY_POLICY.compute_delay(attempt, retry_after)
-        if retry_after is not None:
+    async def _pause_other_renders(self, attempt: Attempt[Response], delay: float) -> None:
+        if attempt.result and "retry-after" in attempt.result.headers:
             await self._rate_limiter.pause(timedelta(seconds=delay))
-        await self._sleep(delay)
+
+
+def _is_down_or_overloaded(attempt: Attempt[Response]) -> bool:
+    if attempt.result:
+        return indicates_overload(attempt.result)
+    return isinstance(attempt.error, Unavailable)
 
 
 def indicates_overload(response: Response) -> bool:
