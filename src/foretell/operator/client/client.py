@@ -184,7 +184,8 @@ class KubernetesClient:
 @asynccontextmanager
 async def connect(context: Context) -> AsyncIterator[KubernetesClient]:
     """Yield a client for the context's API server."""
-    async with HttpClient(context.server, HttpOptions(tls=context.make_tls_context())) as http:
+    options = HttpOptions(tls=context.make_tls_context(), proxy=context.proxy_url)
+    async with HttpClient(context.server, options) as http:
         yield KubernetesClient(http, context)
 
 

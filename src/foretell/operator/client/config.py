@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import yaml
 
@@ -22,8 +23,31 @@ from foretell.system.process import Limits, run
 
 _SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _FILE_KEYS: Final = {"certificate-authority", "client-certificate", "client-key", "tokenFile"}
-_UNSUPPORTED_KEYS: Final = {"as", "auth-provider", "username", "proxy-url", "tls-server-name"}
+_UNSUPPORTED_KEYS: Final = {"as", "auth-provider", "username"}
+_PROXY_SCHEMES: Final = ("http", "https", "socks5")
 _PLUGIN_LIMITS: Final = Limits(timedelta(minutes=3), 2 * 1024**3, 1024**2, network=True)
+
+
+class _ClusterTlsContext(ssl.SSLContext):
+    """Sends and verifies `server_name`, if it's set, in place of the host in the URL.
+
+    httpx has the extension `sni_hostname` for this, but ignores it behind an HTTP proxy.
+    """
+
+    server_name: str | None = None
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        hostname = self.server_name or server_hostname
+        return super().wrap_bio(
+            incoming, outgoing, server_side=server_side, server_hostname=hostname, session=session
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +58,27 @@ class Context:
     namespace: str = "default"
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
+    @property
+    def proxy_url(self) -> str:
+        """The cluster's proxy, which may contain a password, or "" to use HTTPS_PROXY."""
+        return str(self.settings.get("proxy-url", ""))
+
     def make_tls_context(self) -> ssl.SSLContext:
         """Return the TLS configuration. Raises InvalidRequest for unreadable certificates."""
+        tls = _ClusterTlsContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.server_name = self.settings.get("tls-server-name")
+        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the CA may be an intermediate one
+
         try:
-            tls = ssl.create_default_context(
-                cadata=self._read_inline_or_file("certificate-authority") or None
-            )
+            if authority := self._read_inline_or_file("certificate-authority"):
+                tls.load_verify_locations(cadata=authority)
+            else:
+                tls.load_default_certs()
             if certificate := self._read_inline_or_file("client-certificate"):
                 load_key_pair(tls, certificate, self._read_inline_or_file("client-key"))
         except (OSError, ValueError) as error:
             raise InvalidRequest(f"cannot load the kubeconfig's certificates: {error}") from error
+
         if self.settings.get("insecure-skip-tls-verify"):
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         return tls
@@ -104,7 +139,19 @@ def _select_context(files: list[Path], name: str) -> Context:
         ) from None
     if keys := ", ".join(sorted(_UNSUPPORTED_KEYS & settings.keys())):
         raise InvalidRequest(f"the kubeconfig sets {keys}, which isn't supported: use kubectl")
+    if "proxy-url" in settings and not _is_proxy_url(str(settings["proxy-url"])):
+        raise InvalidRequest(
+            "the kubeconfig's proxy-url is invalid: expected http, https or socks5://HOST:PORT"
+        )
     return Context(server, context.get("namespace") or "default", settings)
+
+
+def _is_proxy_url(text: str) -> bool:
+    try:
+        url = urlsplit(text)
+        return url.scheme in _PROXY_SCHEMES and bool(url.hostname) and url.port != 0
+    except ValueError:  # the port isn't a number
+        return False
 
 
 def _read_kubeconfig(file: Path) -> dict[str, Any]:
