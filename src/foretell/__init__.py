@@ -6,12 +6,12 @@ Programs can use `plan` and `plan_async` from here, and the modules `foretell.ag
 To read the code, start with docs/architecture.md, and then with `planning/commit.py`.
 """
 
-__all__ = ["CommitReport", "Conclusion", "Risk", "plan", "plan_async"]
+__all__ = ["CommitReport", "Conclusion", "Report", "Risk", "plan", "plan_async"]
 
 # Each command and each child process imports this module, so it imports nothing, not even `typing`.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from foretell.api import CommitReport, Conclusion, Risk, plan, plan_async
+    from foretell.api import CommitReport, Conclusion, Report, Risk, plan, plan_async
 else:
 
     def __getattr__(name: str) -> object:

@@ -5,6 +5,7 @@ import logging
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import fields
 from pathlib import Path
 
 from foretell.bugs import unwrap
@@ -16,11 +17,32 @@ from foretell.model.summary import Conclusion
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import name_version, read_local_change
 from foretell.planning.planner import Planner
+from foretell.report.document import encode, make_commit_document
+from foretell.report.layout import ReportLayout
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.quiet import LIBRARY_LOG, keep_quiet
 from foretell.system.settings.read import read_settings
 from foretell.system.tree import WORKTREE
+from foretell.text.invisible import escape_invisible
 
-__all__ = ["CommitReport", "Conclusion", "Risk", "plan", "plan_async"]
+__all__ = ["CommitReport", "Conclusion", "Report", "Risk", "plan", "plan_async"]
+
+
+class Report(CommitReport):
+    """The result of `plan`: the data of a `CommitReport`, and the command's output formats."""
+
+    @property
+    def headline(self) -> str:
+        """The report's first line. Code in it is enclosed in backticks."""
+        return ReportLayout(self).headline.text
+
+    def to_markdown(self) -> str:
+        """Return the pull request comment, as `foretell plan -o markdown` prints it."""
+        return format_commit_comment(self)
+
+    def to_json(self) -> str:
+        """Return the JSON text that `foretell plan -o json` prints."""
+        return escape_invisible(encode(make_commit_document(self)).decode())
 
 
 def plan(
@@ -30,7 +52,7 @@ def plan(
     head: str | None = None,
     inventory: str | os.PathLike[str] | None = None,
     validate: bool = True,
-) -> CommitReport:
+) -> Report:
     """Compare two revisions of the git repository at `path`, as `foretell plan --local` does.
 
     `head` defaults to the files as they are now, and `base` to its merge base with the default
@@ -54,7 +76,7 @@ async def plan_async(
     head: str | None = None,
     inventory: str | os.PathLike[str] | None = None,
     validate: bool = True,
-) -> CommitReport:
+) -> Report:
     """Like `plan`, in the caller's event loop. Canceling it stops the programs that it started."""
     if not os.path.isdir(path):
         raise InvalidRequest(f"{os.fspath(path)} isn't a folder: pass that of a git repository")
@@ -68,7 +90,9 @@ async def plan_async(
         async with open_runner(settings, has_rules=bool(change.policies)) as runner:
             planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)
             report = await plan_commit(change, planner)
-    return name_version(report, change.head.revision or WORKTREE)
+
+    report = name_version(report, change.head.revision or WORKTREE)
+    return Report(**{field.name: getattr(report, field.name) for field in fields(report)})
 
 
 def _log_line(line: str) -> None:

@@ -1,5 +1,6 @@
 """Foretell as a library, as docs/guides/python.md describes it."""
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -8,10 +9,12 @@ from typing import Any
 import pytest
 
 import foretell
+from foretell.cli.app import run
 from foretell.errors import ForetellError
 from foretell.kubernetes.agent import KubernetesAgent
 from tests.support.canary import assert_absent
-from tests.support.everyday.plans import Shop, make_shop
+from tests.support.everyday.plans import Shop, make_shop, validate_plan_output
+from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.live_server import read_code_block
 
 WEB = """\
@@ -47,6 +50,19 @@ def test_the_examples_print_what_the_guide_says_and_nothing_else() -> None:
 def test_importing_the_package_imports_nothing_else() -> None:
     code = "import sys; known = set(sys.modules); import foretell; print(*set(sys.modules) - known)"
     assert run_python(code) == "foretell\n"
+
+
+def test_a_report_has_the_outputs_of_the_command_without_secrets(monkeypatch, capsys) -> None:
+    Path("shop/k8s/secret.yaml").write_text(manifest("Secret", "db", stringData={"key": CANARY}))
+    report = foretell.plan("shop")
+    monkeypatch.chdir("shop")
+    assert run(["plan", "-o", "markdown"]) == 0
+
+    document = json.loads(report.to_json())
+    validate_plan_output(document)
+    assert document["headline"] == report.headline
+    assert report.to_markdown().strip() == capsys.readouterr().out.strip()
+    assert_absent(CANARY, report.to_json() + report.to_markdown())
 
 
 def test_by_default_it_compares_the_files_with_the_default_branch() -> None:
