@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
+from foretell.engine.agent.diffs import add_missing_diffs
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.baseline import add_baseline
 from foretell.engine.evaluation import EvaluatedResponse, evaluate_response
@@ -190,7 +191,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
             for done in (outcome, *outcome.applications.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
                     return FinalStatus(Status.ERRORED, "rejected", problem)
-            return add_baseline(outcome, context, agent)
+            return add_baseline(await add_missing_diffs(outcome), context, agent)
         case _:  # a third-party agent can return anything
             raise TypeError
 

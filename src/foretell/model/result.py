@@ -305,7 +305,8 @@ class KindChanges:
 class KindResult(KindChanges):
     """The result of one kind. `current` and `proposed` are stored and shown, so mask them first.
 
-    `has_changes` is None if Foretell can't tell.
+    `has_changes` is None if Foretell can't tell. If it's True, and the agent sets neither `diff`
+    nor `resources`, the engine adds a line diff of the two texts.
 
     Rules get `unmasked`, which exists only in memory, until they're evaluated. The policy input
     that users see has `policy` instead, or else the parsed `current` and `proposed`. Rules get that
