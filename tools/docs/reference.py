@@ -107,6 +107,9 @@ def _format_option(option: Any) -> str:
 
 
 def _list_commands(command: Any, name: str) -> Iterator[tuple[str, Any]]:
+    if command.hidden:
+        return
+
     is_group = hasattr(command, "list_commands")
     if not is_group or (command.invoke_without_command and name != "foretell"):
         yield name, command
@@ -123,7 +126,6 @@ def _format_options(command: Any) -> dict[str, str]:
 def format_commands() -> Iterator[str]:
     commands = dict(_list_commands(typer.main.get_command(app), "foretell"))
     entries = {name: _format_options(command) for name, command in commands.items()}
-    entries["foretell runner"] = {}  # only the operator passes its options
     counts = Counter(item for options in entries.values() for item in options.items())
     common = {
         option: entry

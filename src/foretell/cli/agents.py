@@ -7,7 +7,7 @@ from foretell.system.settings import read_settings
 
 
 def agents() -> None:
-    """List the installed agents.
+    """List the agents: the plug-ins for Helm, Terraform and other tools.
 
     Also shows how helm and other tools are isolated from the network. Exits with 1 if an agent
     can't be loaded. The other agents still work.

@@ -18,14 +18,17 @@ from foretell.text.invisible import escape_invisible
 
 _COMMANDS_BY_TASK: Final = {
     "Start": {
-        "demo": ("demo.command", "Plan an example release for nine clusters."),
+        "demo": ("demo.command", "Try Foretell on an example repository with nine clusters."),
         "init": (
             "init.command",
-            "Write an inventory for this repository, and show the first plan.",
+            "Write foretell.yaml for this repository, and show the first plan.",
         ),
     },
     "See what changes": {
-        "plan": ("plan.command", "Show what a version would change on every target."),
+        "plan": (
+            "plan.command",
+            "Show what your branch or pull request changes in each environment.",
+        ),
         "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
         "render": ("render", "Print the Kubernetes objects of a cluster or an application."),
         "tfplan": ("tfplan", "Show, hash and compare Terraform and OpenTofu plans."),
@@ -39,9 +42,12 @@ _COMMANDS_BY_TASK: Final = {
         "approvals": ("approvals", "List, show and approve TerraformPlans in Kubernetes."),
     },
     "Configure": {
-        "inventory": ("inventory.command", "Check inventory files, and apply them to a server."),
+        "inventory": (
+            "inventory.command",
+            "Check foretell.yaml, list what it deploys, or send it to a server.",
+        ),
         "policy": ("policy.app", "Check and test policy rules, and override denials."),
-        "agents": ("agents", "List the installed agents."),
+        "agents": ("agents", "List the agents: the plug-ins for Helm, Terraform and other tools."),
     },
     "Run and use a server": {
         "serve": ("service", "Run the API, the web UI and a worker in one process."),
@@ -52,12 +58,15 @@ _COMMANDS_BY_TASK: Final = {
     },
     "Run in Kubernetes": {
         "operator": ("operator", "Run the Kubernetes operator for TerraformPlans."),
-        "runner": ("runner", "Run one Terraform operation in a Kubernetes Job."),
     },
 }
+_INTERNAL_COMMANDS: Final = {
+    "runner": ("runner", "Run one Terraform operation in a Kubernetes Job.")
+}
+"""The help doesn't list these, because only the operator runs them."""
 COMMANDS: Final = {
     name: entry for task in _COMMANDS_BY_TASK.values() for name, entry in task.items()
-}
+} | _INTERNAL_COMMANDS
 """The module in `foretell.cli` and the help summary of each command, in display order.
 
 Each module defines one of these: a function named after the command, a command group called `app`,
@@ -113,7 +122,23 @@ def _load_command(name: str, markup_mode: Any) -> Any:
         parent.add_typer(module.app, name=name)
     else:
         parent.command(name)(getattr(module, name))
-    return typer.main.get_group(parent).commands[name]
+
+    command = typer.main.get_group(parent).commands[name]
+    command.hidden = name in _INTERNAL_COMMANDS
+    _hide_argument_types(command)
+    return command
+
+
+def _hide_argument_types(command: Any) -> None:
+    """Show an argument as `FILES`, and not as `files... <list[Path]>`, also in subcommands."""
+    for parameter in command.params:
+        if parameter.param_type_name == "argument":
+            parameter.metavar = parameter.metavar or parameter.name.upper()
+            # Unlike for an option, typer has no setting that hides the type.
+            parameter.display_type_rich = lambda ctx: None
+
+    for subcommand in getattr(command, "commands", {}).values():
+        _hide_argument_types(subcommand)
 
 
 USAGE_ERROR = 2
@@ -132,7 +157,6 @@ With pip or pipx, also install '.[server]'. The container image has the extra.""
 app = typer.Typer(
     cls=Commands,
     name="foretell",
-    help="Show what a deployment will change on every target, before you deploy.",
     epilog="To start, run `foretell demo`, or `foretell plan` in your own repository.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
@@ -158,7 +182,11 @@ def read_global_options(
         ),
     ] = False,
 ) -> None:
-    """Show what a deployment will change on every target, before you deploy."""
+    """Show what a pull request will change in your clusters and Terraform stacks.
+
+    Run it in a git repository with Helm charts, Kustomize overlays, Argo CD, Flux or Terraform.
+    It needs no server, and for Kubernetes no configuration or cluster access.
+    """
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

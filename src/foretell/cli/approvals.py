@@ -23,9 +23,12 @@ app = typer.Typer(help="List, show and approve TerraformPlans in Kubernetes.", n
 
 Name = Annotated[str, typer.Argument(help="The name of the TerraformPlan.")]
 Namespace = Annotated[
-    str, typer.Option("--namespace", "-n", help="Defaults to the context's namespace.")
+    str,
+    typer.Option("--namespace", "-n", metavar="NAME", help="Defaults to the context's namespace."),
 ]
-ContextName = Annotated[str, typer.Option("--context", help="The kubeconfig context to use.")]
+ContextName = Annotated[
+    str, typer.Option("--context", metavar="NAME", help="The kubeconfig context to use.")
+]
 
 
 @app.command("list")

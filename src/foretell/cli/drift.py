@@ -36,7 +36,10 @@ _EXIT_CODES: Final = {
 def drift(
     file: InventoryOption = None,
     deployment: Annotated[
-        str, typer.Option("--deployment", "-d", help="The deployment's slug. Default: all.")
+        str,
+        typer.Option(
+            "--deployment", "-d", metavar="NAME", help="Check only this deployment. Default: all."
+        ),
     ] = "",
     issue: Annotated[
         bool,

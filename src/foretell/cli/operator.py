@@ -20,16 +20,28 @@ def register(app: typer.Typer) -> None:
 def operator(
     *,
     runner_image: Annotated[
-        str, typer.Option(help="Foretell's image. Jobs copy the runner from it. Required.")
+        str,
+        typer.Option(
+            metavar="IMAGE", help="Foretell's image. Jobs copy the runner from it. Required."
+        ),
     ] = "",
     namespace: Annotated[
-        str, typer.Option("--namespace", "-n", help="The operator's own namespace.")
+        str, typer.Option("--namespace", "-n", metavar="NAME", help="The operator's own namespace.")
     ] = "captf-system",
-    context: Annotated[str, typer.Option(help="The kubeconfig context to use.")] = "",
-    host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the webhook.")] = 9443,
+    context: Annotated[
+        str, typer.Option(metavar="NAME", help="The kubeconfig context to use.")
+    ] = "",
+    host: Annotated[
+        str, typer.Option(metavar="ADDRESS", help="Address to listen on.")
+    ] = "127.0.0.1",
+    port: Annotated[
+        int, typer.Option("--port", metavar="PORT", min=0, max=65535, help="Port of the webhook.")
+    ] = 9443,
     metrics_port: Annotated[
-        int, typer.Option(min=0, max=65535, help="Port of /metrics, /healthz and /readyz.")
+        int,
+        typer.Option(
+            metavar="PORT", min=0, max=65535, help="Port of /metrics, /healthz and /readyz."
+        ),
     ] = 8081,
 ) -> None:
     """Run the Kubernetes operator for TerraformPlans.

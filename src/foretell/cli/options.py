@@ -43,7 +43,7 @@ ValidateOption = Annotated[
     bool,
     typer.Option(
         "--validate/--no-validate",
-        help="Let a private kube-apiserver validate the changed objects.",
+        help="Validate the changed objects with a temporary, local kube-apiserver.",
     ),
 ]
 ContextLinesOption = Annotated[

@@ -58,7 +58,9 @@ def render(
         str, typer.Argument(help="A deployment, an environment, a cluster or an application.")
     ] = "",
     file: InventoryOption = None,
-    revision: Annotated[str, typer.Option(help="The revision to render.")] = WORKTREE,
+    revision: Annotated[
+        str, typer.Option("--revision", metavar="REVISION", help="The revision to render.")
+    ] = WORKTREE,
     output_dir: Annotated[
         Path | None,
         typer.Option(metavar="FOLDER", help="Write each object to a file in a new folder."),

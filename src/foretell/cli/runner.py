@@ -50,7 +50,8 @@ def _make_timeout_option(default: str, description: str) -> Any:
 LockTimeout = Annotated[timedelta, _make_timeout_option("5m", "Wait this long for the state lock.")]
 StopTimeout = Annotated[timedelta, _make_timeout_option("1m", "Time between SIGTERM and SIGKILL.")]
 BackendConfig = Annotated[
-    list[str] | None, typer.Option(help="KEY=VALUE or a file, for `init`. Repeatable.")
+    list[str] | None,
+    typer.Option(metavar="KEY=VALUE", help="KEY=VALUE or a file, for `init`. Repeatable."),
 ]
 
 
@@ -97,35 +98,53 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
     op: Annotated[Operation, typer.Option(help="The operation.")],
     command: Annotated[
         list[str] | None,
-        typer.Option("--bin", help="Path of terraform or tofu. Repeat it to add arguments."),
+        typer.Option(
+            "--bin", metavar="PATH", help="Path of terraform or tofu. Repeat it to add arguments."
+        ),
     ] = None,
-    module: Annotated[Path, typer.Option(help="The image's module.")] = _IMAGE_ROOT / "module",
-    providers: Annotated[Path, typer.Option(help="The provider mirror.")] = _IMAGE_ROOT
-    / "providers",
-    workdir: Annotated[Path, typer.Option(help="An empty, writable folder.")] = _IMAGE_ROOT
-    / "work",
-    config: Annotated[Path, typer.Option(help="The root module and inputs.")] = _IMAGE_ROOT
-    / "config",
-    plan_key_file: Annotated[Path, typer.Option(help="The plan key.")] = _IMAGE_ROOT
+    module: Annotated[Path, typer.Option(metavar="PATH", help="The image's module.")] = _IMAGE_ROOT
+    / "module",
+    providers: Annotated[
+        Path, typer.Option(metavar="PATH", help="The provider mirror.")
+    ] = _IMAGE_ROOT / "providers",
+    workdir: Annotated[
+        Path, typer.Option(metavar="PATH", help="An empty, writable folder.")
+    ] = _IMAGE_ROOT / "work",
+    config: Annotated[
+        Path, typer.Option(metavar="PATH", help="The root module and inputs.")
+    ] = _IMAGE_ROOT / "config",
+    plan_key_file: Annotated[Path, typer.Option(metavar="FILE", help="The plan key.")] = _IMAGE_ROOT
     / "plan-key/key",
-    result: Annotated[Path, typer.Option(help="The file for the result.")] = _TERMINATION_LOG,
-    image: Annotated[str, typer.Option(help="The image's name, for the result.")] = "",
+    result: Annotated[
+        Path, typer.Option(metavar="FILE", help="The file for the result.")
+    ] = _TERMINATION_LOG,
+    image: Annotated[
+        str, typer.Option("--image", metavar="IMAGE", help="The image's name, for the result.")
+    ] = "",
     backend_config: BackendConfig = None,
     lock_timeout: LockTimeout,
     stop_timeout: StopTimeout,
-    force_unlock: Annotated[str, typer.Option(help="Remove the state lock with this id.")] = "",
+    force_unlock: Annotated[
+        str, typer.Option(metavar="ID", help="Remove the state lock with this id.")
+    ] = "",
     expect_plan: Annotated[
-        str | None, typer.Option(help="Apply only a plan with this hash.")
+        str | None, typer.Option(metavar="HASH", help="Apply only a plan with this hash.")
     ] = None,
     guard_deletes: Annotated[
         bool, typer.Option("--guard-deletes", help="Don't apply a plan that deletes or replaces.")
     ] = False,
-    inputs_hash: Annotated[str, typer.Option(help="The hash of this run's inputs.")] = "",
-    allow_deletes_hash: Annotated[
-        str, typer.Option(help="Allow deletions if this equals --inputs-hash.")
+    inputs_hash: Annotated[
+        str, typer.Option(metavar="HASH", help="The hash of this run's inputs.")
     ] = "",
-    job_name: Annotated[str, typer.Option(help="The Job's name, for the log.")] = "",
-    event_object: Annotated[str, typer.Option(help="The Job's target, for the log.")] = "",
+    allow_deletes_hash: Annotated[
+        str, typer.Option(metavar="HASH", help="Allow deletions if this equals --inputs-hash.")
+    ] = "",
+    job_name: Annotated[
+        str, typer.Option(metavar="NAME", help="The Job's name, for the log.")
+    ] = "",
+    event_object: Annotated[
+        str, typer.Option(metavar="NAME", help="The Job's target, for the log.")
+    ] = "",
 ) -> None:
     """Run one Terraform operation in a Kubernetes Job.
 

@@ -60,9 +60,18 @@ async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
 
 
 def serve(
-    host: Annotated[str | None, typer.Option(help="Address to listen on.")] = None,
+    host: Annotated[
+        str | None, typer.Option(metavar="ADDRESS", help="Address to listen on.")
+    ] = None,
     port: Annotated[
-        int | None, typer.Option(min=0, max=65535, help="Port to listen on. 0 uses a free port.")
+        int | None,
+        typer.Option(
+            "--port",
+            metavar="PORT",
+            min=0,
+            max=65535,
+            help="Port to listen on. 0 uses a free port.",
+        ),
     ] = None,
     demo: Annotated[
         bool, typer.Option("--demo", help="Add the example of `foretell demo` as workspace demo.")

@@ -70,30 +70,43 @@ ExecutableOption = Annotated[
     str,
     typer.Option(
         "--bin",
+        metavar="PATH",
         help="Name or path of terraform or tofu, for binary plans. Default: the one on PATH.",
     ),
 ]
 MaskEnvOption = Annotated[
-    list[str], typer.Option("--mask-env", help="Mask the value of this environment variable.")
+    list[str],
+    typer.Option("--mask-env", metavar="NAME", help="Mask the value of this environment variable."),
 ]
 MaskRegexOption = Annotated[
     list[str],
-    typer.Option("--mask-regex", help="Mask everything that this regular expression matches."),
+    typer.Option(
+        "--mask-regex",
+        metavar="REGEX",
+        help="Mask everything that this regular expression matches.",
+    ),
 ]
 MaskPathOption = Annotated[
     list[str],
-    typer.Option("--mask-path", help="Mask the attribute at this path: TYPE.attribute.*.field"),
+    typer.Option(
+        "--mask-path",
+        metavar="PATH",
+        help="Mask the attribute at this path: TYPE.attribute.*.field",
+    ),
 ]
 Schemas = Annotated[
     Path | None,
     typer.Option(
-        help="The output of `terraform providers schema -json`. Masks its sensitive attributes."
+        metavar="FILE",
+        help="The output of `terraform providers schema -json`. Masks its sensitive attributes.",
     ),
 ]
 KeyFile = Annotated[
     Path | None,
     typer.Option(
-        "--plan-key-file", help=f"A file with the plan key: at least {MIN_KEY_BYTES} random bytes."
+        "--plan-key-file",
+        metavar="FILE",
+        help=f"A file with the plan key: at least {MIN_KEY_BYTES} random bytes.",
     ),
 ]
 KeyEnv = Annotated[

@@ -27,7 +27,10 @@ app = typer.Typer(help="Create, list and revoke API tokens.", no_args_is_help=Tr
 WorkspaceOption = Annotated[
     str,
     typer.Option(
-        "--workspace", "-w", help="The workspace's slug or id. Default: the whole instance."
+        "--workspace",
+        "-w",
+        metavar="NAME",
+        help="The workspace's slug or id. Default: the whole instance.",
     ),
 ]
 

@@ -1,8 +1,11 @@
 """Each command imports only what it needs."""
 
+import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from typer.main import get_command
@@ -138,3 +141,25 @@ def test_an_old_option_is_accepted_with_a_warning(
 ) -> None:
     assert run([*command.split(), "--help"]) == 0
     assert capsys.readouterr().err == f"warning: {warning}\n"
+
+
+def list_command_lines(command: Any, *words: str) -> Iterator[tuple[str, ...]]:
+    yield words
+    for name in getattr(command, "commands", ()):
+        yield from list_command_lines(command.get_command(None, name), *words, name)
+
+
+@pytest.mark.slow
+def test_no_help_shows_a_python_type(capsys: pytest.CaptureFixture[str]) -> None:
+    for words in list_command_lines(get_command(app)):
+        assert run([*words, "--help"]) == 0
+        # Only a choice, such as <table|json>, has angle brackets.
+        assert not re.findall(r"<[\w \[\]]+>", capsys.readouterr().out), words
+
+
+def test_the_help_starts_with_pull_requests_and_hides_the_runner(capsys) -> None:
+    assert run(["--help"]) == 0
+
+    text = capsys.readouterr().out
+    assert "pull request" in text.splitlines()[2]
+    assert "runner" not in text

@@ -65,10 +65,18 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     ] = Path(),
     *,
     deployment: Annotated[
-        str, typer.Option("--deployment", "-d", help="As in the job that plans. Default: all.")
+        str,
+        typer.Option(
+            "--deployment", "-d", metavar="NAME", help="As in the job that plans. Default: all."
+        ),
     ] = "",
     branch: Annotated[
-        str, typer.Option(help="The branch to apply. Default: the repository's default branch.")
+        str,
+        typer.Option(
+            "--branch",
+            metavar="BRANCH",
+            help="The branch to apply. Default: the repository's default branch.",
+        ),
     ] = "",
     expect_plan: Annotated[
         str | None,
@@ -81,12 +89,14 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         typer.Option(
             "--file",
             "-f",
+            metavar="PATH",
             show_default="foretell.yaml, if it exists",
             help="The inventory with the rules: a file or a folder.",
         ),
     ] = None,
     var_file: Annotated[
-        list[str] | None, typer.Option(help="A variables file, relative to FOLDER. Repeatable.")
+        list[str] | None,
+        typer.Option(metavar="FILE", help="A variables file, relative to FOLDER. Repeatable."),
     ] = None,
     backend_config: BackendConfig = None,
     destroy: Annotated[bool, typer.Option("--destroy", help="Plan with -destroy.")] = False,
@@ -98,6 +108,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         str,
         typer.Option(
             "--bin",
+            metavar="PATH",
             envvar="FORETELL_TERRAFORM",
             help="Name or path of terraform or tofu. Default: the one on PATH.",
         ),

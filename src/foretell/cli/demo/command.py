@@ -29,10 +29,13 @@ def demo(
         Output, typer.Option("--output", "-o", help="The format of the report.")
     ] = Output.TABLE,
     keep: Annotated[
-        Path | None, typer.Option(help="Write the example repository to this folder, and keep it.")
+        Path | None,
+        typer.Option(
+            metavar="FOLDER", help="Write the example repository to this folder, and keep it."
+        ),
     ] = None,
 ) -> None:
-    """Plan an example release for nine clusters.
+    """Try Foretell on an example repository with nine clusters.
 
     Creates a repository with two releases and compares them in three environments. Downloads
     helm and OPA if they aren't installed. Exits with 0 if all targets were planned.

@@ -183,18 +183,25 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
             help="Files, folders, or - for standard input. With --base, a single PATH.",
         ),
     ],
-    base: Annotated[str, typer.Option(help="Compare PATH with its version at this revision.")] = "",
+    base: Annotated[
+        str,
+        typer.Option(metavar="REVISION", help="Compare PATH with its version at this revision."),
+    ] = "",
     head: Annotated[
-        str, typer.Option(help=f"With --base: the other revision. Default: {WORKTREE}.")
+        str,
+        typer.Option(
+            metavar="REVISION", help=f"With --base: the other revision. Default: {WORKTREE}."
+        ),
     ] = "",
     output: Annotated[
         DiffOutput, typer.Option("--output", "-o", help="The format of the report.")
     ] = DiffOutput.TABLE,
     context_lines: Annotated[
-        int, typer.Option(min=0, help="Unchanged lines around each change.")
+        int, typer.Option(metavar="NUMBER", min=0, help="Unchanged lines around each change.")
     ] = 3,
     namespace: Annotated[
-        str, typer.Option("--namespace", "-n", help="Namespace of objects without one.")
+        str,
+        typer.Option("--namespace", "-n", metavar="NAME", help="Namespace of objects without one."),
     ] = "",
     live: Annotated[
         bool,

@@ -35,15 +35,21 @@ _UNCHANGED = "unchanged files, to check that they render"
 
 def init(
     file: Annotated[
-        Path, typer.Option("--file", "-f", help="The inventory to write, in a git repository.")
+        Path,
+        typer.Option(
+            "--file",
+            "-f",
+            metavar="PATH",
+            help="The configuration file to write, in a git repository.",
+        ),
     ] = Path(DEFAULT_FILE),
     force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
     plan: Annotated[bool, typer.Option("--plan/--no-plan", help="Show the first plan.")] = True,
 ) -> None:
-    """Write an inventory for this repository, and show the first plan.
+    """Write foretell.yaml for this repository, and show the first plan.
 
     Finds Helm charts with their values files, Kustomize overlays, plain manifests, Flux and
-    Argo CD objects, and Terraform configurations. The inventory has the values files that your CI
+    Argo CD objects, and Terraform configurations. The file lists the values files that your CI
     passes to helm, guesses for you to confirm, and a list of the Terraform stacks. Needs no
     cluster, and doesn't run Terraform.
 

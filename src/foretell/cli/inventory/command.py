@@ -28,7 +28,9 @@ from foretell.system.tree import find_work_tree
 from foretell.text.wording import pluralize
 from foretell.text.yaml import dump, load_documents
 
-app = typer.Typer(help="Check inventory files, and apply them to a server.", no_args_is_help=True)
+app = typer.Typer(
+    help="Check foretell.yaml, list what it deploys, or send it to a server.", no_args_is_help=True
+)
 app.add_typer(import_argocd.app, name="import")
 app.command("discover")(discover.discover)
 app.command("schema")(schema.schema)

@@ -40,7 +40,10 @@ class DiscoveryOutput(StrEnum):
 
 def discover(
     file: Annotated[
-        Path | None, typer.Option("--file", "-f", help="The inventory with `discovery` settings.")
+        Path | None,
+        typer.Option(
+            "--file", "-f", metavar="PATH", help="The inventory with `discovery` settings."
+        ),
     ] = None,
     output: Annotated[
         DiscoveryOutput, typer.Option("--output", "-o", help="yaml prints a full inventory.")

@@ -29,11 +29,14 @@ STDOUT = "-"
 def import_argo_cd(
     argocd: Annotated[
         str,
-        typer.Option("--argocd", envvar="ARGOCD_SERVER", help="The URL or host of Argo CD."),
+        typer.Option(
+            "--argocd", metavar="URL", envvar="ARGOCD_SERVER", help="The URL or host of Argo CD."
+        ),
     ],
     repo: RepoOption,
     workspace: Annotated[
-        str, typer.Option("--workspace", "-w", help="The workspace in the inventory.")
+        str,
+        typer.Option("--workspace", "-w", metavar="NAME", help="The workspace in the inventory."),
     ] = "",
     ca_file: CaFileOption = "",
     file: Annotated[

@@ -152,7 +152,7 @@ InventoryOption = Annotated[
         "-f",
         metavar="PATH",
         show_default="foretell.yaml, if it exists",
-        help="The inventory: a file or a folder.",
+        help="Foretell's configuration: a file or a folder.",
     ),
 ]
 BaseOption = Annotated[
@@ -160,7 +160,7 @@ BaseOption = Annotated[
     typer.Option(
         metavar="REVISION",
         show_default="the merge base with the default branch",
-        help="The revision to compare with. With --argocd: plan only affected Applications.",
+        help="The branch or commit to compare with. With --argocd: skip unaffected Applications.",
     ),
 ]
 HeadOption = Annotated[
@@ -168,7 +168,7 @@ HeadOption = Annotated[
     typer.Option(
         metavar="REVISION",
         show_default=WORKTREE,
-        help=f"The revision to plan. {WORKTREE}: your files, with uncommitted changes.",
+        help=f"The branch or commit to plan. {WORKTREE}: your files, with uncommitted changes.",
     ),
 ]
 
@@ -241,7 +241,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             "--deployment",
             "-d",
             metavar="NAME",
-            help="The deployment's slug or id. Default: all. Required on a server.",
+            help="Plan only this application or stack. Required with a server.",
         ),
     ] = "",
     output: Annotated[
@@ -256,9 +256,10 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         bool, typer.Option("--allow-empty", help="Don't fail if no target matches.")
     ] = False,
 ) -> None:
-    """Show what a version would change on every target.
+    """Show what your branch or pull request changes in each environment.
 
-    Without options, it plans your branch and your uncommitted changes, and needs no inventory.
+    Run it in a git repository. Without options, it compares your branch, including uncommitted
+    changes, with the default branch. It needs no configuration, and deploys nothing.
 
     Exit codes: 1 for an error or if no target matches, 3 if the change will fail or a mandatory
     rule denies it, 2 if there are or may be changes (only with --detailed-exitcode), otherwise 0.
@@ -269,7 +270,9 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan --base HEAD
 
-      foretell plan --local --base origin/main --head HEAD
+      foretell plan --base origin/main --head HEAD -o markdown
+
+      foretell plan --comment
 
       foretell plan -w acme -d api --tag v1.4.0
 

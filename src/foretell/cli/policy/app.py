@@ -55,9 +55,12 @@ app = typer.Typer(help="Check and test policy rules, and override denials.", no_
 _MAX_LISTED_TARGETS = 5
 
 Folder = Annotated[Path, typer.Argument(help="A folder of rules with their tests and examples.")]
-PlanOption = Annotated[str, typer.Option("--plan", help="The plan's id.")]
+PlanOption = Annotated[str, typer.Option("--plan", metavar="ID", help="The plan's id.")]
 TargetOption = Annotated[
-    str, typer.Option(help="Only this target: its id, or ENVIRONMENT/RESOURCE.")
+    str,
+    typer.Option(
+        "--target", metavar="TARGET", help="Only this target: its id, or ENVIRONMENT/RESOURCE."
+    ),
 ]
 
 Files = Annotated[
@@ -127,10 +130,14 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     folder: Folder,
     record: Annotated[
         str,
-        typer.Option(help="The id of a plan whose masked input is first saved as new test cases."),
+        typer.Option(
+            metavar="ID",
+            help="The id of a plan whose masked input is first saved as new test cases.",
+        ),
     ] = "",
     rule: Annotated[
-        str, typer.Option(help="With --record: save examples only for this rule file.")
+        str,
+        typer.Option(metavar="NAME", help="With --record: save examples only for this rule file."),
     ] = "",
     target: TargetOption = "",
     workspace: WorkspaceOption = "",
@@ -258,16 +265,26 @@ def _describe_verdict(verdict: Verdict) -> Iterator[str]:
 @app.command("override")
 def override(  # noqa: PLR0913 - a command's options are its parameters
     plan_id: Annotated[str, typer.Argument(help="The plan's id.")],
-    rule: Annotated[str, typer.Option(help="The rule that denied the change.")] = "",
-    reason: Annotated[str, typer.Option(help="Why the change may be deployed anyway.")] = "",
+    rule: Annotated[
+        str, typer.Option(metavar="NAME", help="The rule that denied the change.")
+    ] = "",
+    reason: Annotated[
+        str, typer.Option(metavar="TEXT", help="Why the change may be deployed anyway.")
+    ] = "",
     target: Annotated[
         str,
         typer.Option(
-            help="Only this target: its id, or ENVIRONMENT/RESOURCE. Default: all denied targets."
+            "--target",
+            metavar="TARGET",
+            help="Only this target: its id, or ENVIRONMENT/RESOURCE. Default: all denied targets.",
         ),
     ] = "",
     policy: Annotated[
-        str, typer.Option(help="The rule's policy. Needed if several policies use the rule's name.")
+        str,
+        typer.Option(
+            metavar="NAME",
+            help="The rule's policy. Needed if several policies use the rule's name.",
+        ),
     ] = "",
     workspace: WorkspaceOption = "",
     deployment: DeploymentOption = "",
