@@ -16,7 +16,7 @@ DIST := dist
 IMAGE ?= foretell
 BUILDER ?= $(firstword $(shell command -v docker || command -v podman) buildah)
 .DEFAULT_GOAL := help
-.PHONY: help setup demo demo-server demo-operator test test-slow test-all test-package snapshots coverage test-python check format lint types imports docs docs-site reference real-programs test-real test-aws check-providers bench chaos fuzz version dist image lock pin-programs clean
+.PHONY: help setup demo demo-server demo-operator test test-slow test-all test-package snapshots coverage test-python check format lint types imports docs docs-site reference real-tools test-real test-aws check-providers bench chaos fuzz version dist image lock pin-tools clean
 
 help: ## list the commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-16s %s\n", $$1, $$2}'
@@ -102,7 +102,7 @@ reference: setup ## generate the reference pages and the OpenAPI description fro
 	$(BIN)/python tools/docs/reference.py
 	$(BIN)/python -m foretell.server.api > docs/reference/openapi.json
 
-real-programs: setup ## download or build the programs for test-real
+real-tools: setup ## download or build the tools for test-real
 	$(BIN)/python tests/support/tools/build.py
 
 PACKAGES := $(sort $(patsubst src/foretell/%/__init__.py,%,$(wildcard src/foretell/*/__init__.py)))
@@ -112,7 +112,7 @@ test-package: setup ## run all tests of one package, and install their tools: PA
 		-k 'not test_patterns.py or foretell.$(PACKAGE)' \
 		$(wildcard $(addsuffix /$(PACKAGE),$(SUITES) tests/real))
 
-test-real: real-programs ## test against real programs, such as Helm and Argo CD
+test-real: real-tools ## test against real tools, such as Helm and Argo CD
 	$(PYTEST) tests/real
 
 test-aws: setup ## take a pull request through Gitea to moto, with the real AWS provider
@@ -155,8 +155,8 @@ lock: setup ## update the versions in requirements.lock
 	$(UV) pip compile --quiet pyproject.toml --extra dev --universal --generate-hashes --no-header --no-annotate --upgrade -o requirements.lock
 	$(UV) pip compile --quiet --group docs --universal --generate-hashes --no-header --no-annotate --upgrade -o tools/docs/requirements.lock
 
-pin-programs: setup ## write the checksums for the versions in programs.json
-	$(BIN)/python tools/pin_programs.py src/foretell/system/programs.json tests/support/tools/programs.json \
+pin-tools: setup ## write the checksums for the versions in tools.json
+	$(BIN)/python tools/pin_tools.py src/foretell/system/tools.json tests/support/tools/tools.json \
 		tests/real/aws/providers.json
 
 clean: ## remove the environment and caches

@@ -89,7 +89,7 @@ nav:
           - reference/templates.md
           - reference/policy-input.md
           - reference/settings.md
-          - reference/programs.md
+          - reference/tools.md
       - Server and operator:
           - reference/api.md
           - reference/operator.md

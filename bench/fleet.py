@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any
 
 from bench import Line, _fleets
-from foretell.system.programs import HELM, HELMFILE, KUSTOMIZE, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import HELM, HELMFILE, KUSTOMIZE, Toolchain
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -57,20 +57,20 @@ class _Usage:
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """Runs Foretell in `folder`, with these `programs` by name."""
+    """Runs Foretell in `folder`, with these `tools` by name."""
 
     folder: Path
-    programs: Mapping[str, Path]
+    tools: Mapping[str, Path]
 
     def plan(
         self, repository: Path, branch: str, changes: int, job: Mapping[str, str] | None = None
     ) -> tuple[_Usage, Counter[str]]:
-        """Plan a branch, and count the programs that it starts. `changes` targets must change.
+        """Plan a branch, and count the tools that it starts. `changes` targets must change.
 
         With the variables of a CI `job`, it also comments.
         """
         home = Path(tempfile.mkdtemp(dir=self.folder))
-        for name, path in self.programs.items():
+        for name, path in self.tools.items():
             (home / name).symlink_to(path)
         env = {
             "HOME": str(home),
@@ -83,13 +83,13 @@ class Bench:
         argv = [str(foretell), "plan", *options, *(["--comment"] if job else [])]
         usage = _measure(argv, repository, {**env, **(job or {})})
         assert _count_changed_targets(json.loads(usage.output)) == changes, usage.output[:2000]
-        return usage, _count_programs(usage.log)
+        return usage, _count_tools(usage.log)
 
     async def comment(
         self, repository: Path, branch: str, changes: int
     ) -> tuple[_Usage, Counter[str]]:
         """Plan a branch as a pull request on a stand-in for GitHub."""
-        command = [str(self.programs["git"]), "rev-parse", branch]
+        command = [str(self.tools["git"]), "rev-parse", branch]
         head = (await to_thread(_measure, command, repository, {})).output.decode().strip()
         write_event(event := self.folder / "event.json", head)
         async with serve_github(make_github(head)) as address:
@@ -101,21 +101,21 @@ class Bench:
         """Return the CPU seconds of helm and kustomize commands."""
         env = {"HOME": str(self.folder)}
         return sum(
-            _measure([str(self.programs[name]), *arguments], repository, env).cpu_seconds
+            _measure([str(self.tools[name]), *arguments], repository, env).cpu_seconds
             for name, *arguments in commands
         )
 
 
 def run() -> Iterator[Line]:
-    finder = Programs(read_settings())
-    programs = {
+    finder = Toolchain(read_settings())
+    tools = {
         "helm": run_async(finder.find_pinned(HELM)),
         "kustomize": run_async(finder.find_pinned(KUSTOMIZE)),
         "helmfile": run_async(finder.find_pinned(HELMFILE)),
         "git": Path(shutil.which("git") or "git"),
     }
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        bench = Bench(Path(folder), programs)
+        bench = Bench(Path(folder), tools)
         for count in os.environ.get("BENCH_APPS", "60,600").split(","):
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
@@ -155,10 +155,10 @@ def _describe(usage: _Usage, started: Counter[str], unit: float) -> str:
     return f"{usage.cpu_seconds:.1f} CPU s, {counts}; one bare revision: {unit:.1f} CPU s"
 
 
-def _count_programs(log: bytes) -> Counter[str]:
+def _count_tools(log: bytes) -> Counter[str]:
     """Count the runs of `helm template`, `kustomize build`, `helmfile build` and git."""
-    events = (json.loads(line) for line in log.splitlines() if b'"program.ran"' in line)
-    commands = (event["program"] for event in events)
+    events = (json.loads(line) for line in log.splitlines() if b'"tool.ran"' in line)
+    commands = (event["tool"] for event in events)
     return Counter(name.split()[0] for name in commands if not name.endswith(" version"))
 
 

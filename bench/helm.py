@@ -16,8 +16,8 @@ from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done
 from foretell.system.git import Checkouts
-from foretell.system.programs import HELM, Programs
 from foretell.system.settings import make_settings, read_settings
+from foretell.system.toolchain import HELM, Toolchain
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 TARGETS = 200
@@ -38,20 +38,20 @@ def run() -> Iterable[Line]:
 
 async def _compare(folder: Path) -> Line:
     repository = await make_repository(folder / "shop")
-    program = await inspect_helm(await Programs(read_settings()).find(HELM))
-    bare = await _run_bare_helm(program.path, repository, folder)
-    ours = await _run_agent(program.path, repository, folder)
-    again = await _run_bare_helm(program.path, repository, folder)
+    tool = await inspect_helm(await Toolchain(read_settings()).find(HELM))
+    bare = await _run_bare_helm(tool.path, repository, folder)
+    ours = await _run_agent(tool.path, repository, folder)
+    again = await _run_bare_helm(tool.path, repository, folder)
     baseline = min(bare, again)
     note = (
         f"{TARGETS} targets, {DISTINCT} distinct inputs: {ours.renders} renders in "
-        f"{ours.seconds:.2f} s; {DISTINCT * SIDES} runs of helm {program.version} alone, "
+        f"{ours.seconds:.2f} s; {DISTINCT * SIDES} runs of helm {tool.version} alone, "
         f"{os.cpu_count()} at a time: {baseline:.2f} s"
     )
     return Line("helm", ours.seconds / baseline, 1.2, note)
 
 
-async def _run_bare_helm(program: Path, repository: DemoRepository, folder: Path) -> float:
+async def _run_bare_helm(tool: Path, repository: DemoRepository, folder: Path) -> float:
     """Measure `helm template` for both sides of each distinct input, one process per core."""
     checkouts = Checkouts(folder / "bare")
     trees = [
@@ -63,7 +63,7 @@ async def _run_bare_helm(program: Path, repository: DemoRepository, folder: Path
     async def render(tree: Path, number: int) -> None:
         values = folder / f"values-{number}.yaml"
         values.write_text(f"replicas: {number + 1}\n")
-        argv = [str(program), "template", "web", str(tree / "charts/storefront")]
+        argv = [str(tool), "template", "web", str(tree / "charts/storefront")]
         argv += ["-f", str(tree / "envs/production.yaml"), "-f", str(values)]
         async with slots:
             child = await asyncio.create_subprocess_exec(  # noqa: TID251
@@ -77,8 +77,8 @@ async def _run_bare_helm(program: Path, repository: DemoRepository, folder: Path
     return time.perf_counter() - started
 
 
-async def _run_agent(program: Path, repository: DemoRepository, folder: Path) -> _Measurement:
-    async with agent_tools(make_settings(helm=program, cache_dir=folder / "ours")) as tools:
+async def _run_agent(tool: Path, repository: DemoRepository, folder: Path) -> _Measurement:
+    async with agent_tools(make_settings(helm=tool, cache_dir=folder / "ours")) as tools:
         agent = HelmAgent(tools)
         # Warm up: check helm's version and start the template process.
         await agent.plan(_make_context(repository, DISTINCT + 1), None)

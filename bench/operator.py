@@ -1,7 +1,7 @@
 """Measure how the operator's cost per plan grows from 50 to 500 targets.
 
 The operator's process and the control plane are real. Jobs end at once, with a fixed result. Needs
-Linux and the real programs.
+Linux and the real tools.
 """
 
 import re

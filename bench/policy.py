@@ -16,8 +16,8 @@ from typing import Any
 from bench import Line
 from foretell.model.verdict import Rule
 from foretell.policy.opa import Opa
-from foretell.system.programs import OPA, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import OPA, Toolchain
 
 ROUNDS = 20
 MANIFESTS = 200
@@ -50,8 +50,8 @@ def run() -> Iterator[Line]:
 
 async def _measure(rules: list[Rule], document: dict[str, Any]) -> tuple[float, float]:
     """Return the fastest evaluation of each, in seconds."""
-    programs = Programs(read_settings())
-    opa, command = Opa(programs), _make_command(await programs.find(OPA), rules)
+    toolchain = Toolchain(read_settings())
+    opa, command = Opa(toolchain), _make_command(await toolchain.find(OPA), rules)
     stdin = json.dumps(document).encode()
     await opa.evaluate(rules, document)
     ours, baseline = [], []
@@ -65,13 +65,13 @@ async def _measure(rules: list[Rule], document: dict[str, Any]) -> tuple[float, 
     return min(ours), min(baseline)
 
 
-def _make_command(program: Path, rules: list[Rule]) -> list[str]:
+def _make_command(tool: Path, rules: list[Rule]) -> list[str]:
     packages = [rule.rego.partition("package ")[2].split()[0] for rule in rules]
     sets = [
         f"[x | x := data.{package}.{name}]" for package in packages for name in ("deny", "warn")
     ]
     files = [f"--data={rule.name}.rego" for rule in rules]
-    return [str(program), "eval", "--stdin-input", *files, f"[{', '.join(sets)}]"]
+    return [str(tool), "eval", "--stdin-input", *files, f"[{', '.join(sets)}]"]
 
 
 def _make_document() -> dict[str, Any]:

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from bench import Line
-from foretell.system.programs import TOFU, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import TOFU, Toolchain
 from tests.support.terraform.stack_repository import ENVIRONMENTS, NETWORK_MODULE, StackRepository
 
 AFFECTED = [f"{name}/{stack}" for name in ENVIRONMENTS for stack in ("network", "database", "app")]
@@ -26,18 +26,18 @@ RESOURCES = 'resource "terraform_data" "more" {\n  count = %d\n  input = count.i
 
 
 def run() -> Iterator[Line]:
-    program = asyncio.run(Programs(read_settings()).find(TOFU))
+    tool = asyncio.run(Toolchain(read_settings()).find(TOFU))
     for count in (0, 300):
         with tempfile.TemporaryDirectory() as folder:
-            yield _compare(program, Path(folder), count)
+            yield _compare(tool, Path(folder), count)
 
 
-def _compare(program: Path, folder: Path, count: int) -> Line:
+def _compare(tool: Path, folder: Path, count: int) -> Line:
     repository = StackRepository(folder / "shop", folder / "states")
     repository.create()
     for stack in AFFECTED:
         repository.write(f"live/{stack}/more.tf", RESOURCES % count)
-    repository.apply(program, "dev", ["network", "database", "app"])
+    repository.apply(tool, "dev", ["network", "database", "app"])
     for name in ENVIRONMENTS[1:]:  # faster than applying them
         shutil.copytree(repository.states / "dev", repository.states / name)
     repository.commit()
@@ -46,9 +46,9 @@ def _compare(program: Path, folder: Path, count: int) -> Line:
 
     def run_bare() -> None:
         for stack in AFFECTED:
-            repository.run(program, stack, "init", "-input=false")
-            repository.run(program, stack, "plan", "-lock=false", f"-out={folder}/plan")
-            repository.run(program, stack, "show", "-json", f"{folder}/plan")
+            repository.run(tool, stack, "init", "-input=false")
+            repository.run(tool, stack, "plan", "-lock=false", f"-out={folder}/plan")
+            repository.run(tool, stack, "show", "-json", f"{folder}/plan")
 
     def run_foretell() -> None:
         command = [
@@ -59,12 +59,12 @@ def _compare(program: Path, folder: Path, count: int) -> Line:
             "HEAD~",
         ]
         folders = {f"FORETELL_{name}_DIR": str(folder / name) for name in ("CACHE", "DATA")}
-        env = {**os.environ, **folders, "FORETELL_TERRAFORM": str(program)}
+        env = {**os.environ, **folders, "FORETELL_TERRAFORM": str(tool)}
         subprocess.run(command, cwd=repository.folder, env=env, check=True, capture_output=True)
 
     (cpu, wall), (bare_cpu, bare_wall) = _measure(run_foretell), _measure(run_bare)
     note = (
-        f"CPU {cpu:.1f} s, bare {program.name} {bare_cpu:.1f} s. "
+        f"CPU {cpu:.1f} s, bare {tool.name} {bare_cpu:.1f} s. "
         f"Wall {wall:.1f} s on {os.cpu_count()} cores, bare in sequence {bare_wall:.1f} s"
     )
     return Line(f"stacks with {count} more resources", cpu / bare_cpu, CPU_GOAL, note)

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from bench import Line
-from foretell.system.programs import HELM, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import HELM, Toolchain
 
 Command = Sequence[str | Path]
 ROUNDS = 6
@@ -37,10 +37,10 @@ def run() -> Iterable[Line]:
     """Compare with a bare Python, and with a bare helm that renders both sides."""
     python: Command = [sys.executable, "-c", "pass"]
     yield _compare("startup.help", [FORETELL, "--help"], [python], 10)
-    program = asyncio.run(Programs(read_settings()).find(HELM))
+    tool = asyncio.run(Toolchain(read_settings()).find(HELM))
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
         _make_repository(folder)
-        helm: Command = [program, "template", "web", f"{folder}/chart"]
+        helm: Command = [tool, "template", "web", f"{folder}/chart"]
         plan: Command = [
             FORETELL,
             "plan",

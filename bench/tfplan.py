@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from bench import Line
-from foretell.system.programs import TOFU, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import TOFU, Toolchain
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan_text import format_plan_text
@@ -55,26 +55,24 @@ resource "terraform_data" "r" {
 
 
 def run() -> Iterator[Line]:
-    program = shutil.which("terraform") or str(asyncio.run(Programs(read_settings()).find(TOFU)))
+    tool = shutil.which("terraform") or str(asyncio.run(Toolchain(read_settings()).find(TOFU)))
     with tempfile.TemporaryDirectory() as folder:
-        yield from _make_lines(program, Path(folder))
+        yield from _make_lines(tool, Path(folder))
 
 
-def _make_lines(program: str, folder: Path) -> Iterator[Line]:
-    _create_plan(program, folder)
-    document = json.loads(_run_program(program, folder, "show", "-json", "plan"))
+def _make_lines(tool: str, folder: Path) -> Iterator[Line]:
+    _create_plan(tool, folder)
+    document = json.loads(_run_tool(tool, folder, "show", "-json", "plan"))
     paths = {
         number: _write_truncated_plan(document, number, folder) for number in (RESOURCES, *GROWTH)
     }
     del document
     baselines, ours = [], []
     for _ in range(ROUNDS):
-        baselines.append(
-            _measure_seconds(lambda: _run_program(program, folder, "show", "-json", "plan"))
-        )
+        baselines.append(_measure_seconds(lambda: _run_tool(tool, folder, "show", "-json", "plan")))
         ours.append(_measure_in_child(paths[RESOURCES]))
     baseline, seconds = min(baselines), min(sample["seconds"] for sample in ours)
-    description = f"{Path(program).name} show -json {baseline:.2f} s"
+    description = f"{Path(tool).name} show -json {baseline:.2f} s"
     yield Line(
         "tfplan_10k_time", seconds / baseline, TIME_GOAL, f"{description}, ours {seconds:.2f} s"
     )
@@ -106,15 +104,15 @@ def _measure_growth(paths: dict[int, Path], large: float) -> Iterator[Line]:
         yield Line(f"tfplan_growth_{number}", whole / fastest[number], GROWTH_GOAL, note)
 
 
-def _create_plan(program: str, folder: Path) -> None:
+def _create_plan(tool: str, folder: Path) -> None:
     (folder / "main.tf").write_text(CONFIGURATION.replace("COUNT", str(RESOURCES)))
-    _run_program(program, folder, "init", "-input=false")
-    _run_program(program, folder, "plan", "-input=false", "-out=plan")
+    _run_tool(tool, folder, "init", "-input=false")
+    _run_tool(tool, folder, "plan", "-input=false", "-out=plan")
 
 
-def _run_program(program: str, folder: Path, *arguments: str) -> bytes:
+def _run_tool(tool: str, folder: Path, *arguments: str) -> bytes:
     environment = {**os.environ, "TF_CLI_CONFIG_FILE": os.devnull, "CHECKPOINT_DISABLE": "1"}
-    argv = [program, *arguments]
+    argv = [tool, *arguments]
     return subprocess.run(
         argv, cwd=folder, env=environment, check=True, capture_output=True, stdin=subprocess.DEVNULL
     ).stdout

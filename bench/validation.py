@@ -13,8 +13,8 @@ from pathlib import Path
 
 from bench import Line
 from foretell.system.process_tree import measure_tree_memory
-from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from tests.support.kubernetes.api_server import start_kubernetes
 from tests.support.processes import Processes
 
@@ -39,9 +39,9 @@ def run() -> Iterator[Line]:
 
 
 def _start_bare_server() -> None:
-    """Start the programs with the options that the tests need anyway, and stop them when ready."""
-    programs = Programs(read_settings())
-    paths = {item.name: asyncio.run(programs.find(item)) for item in (ETCD, KUBE_APISERVER)}
+    """Start the tools with the options that the tests need anyway, and stop them when ready."""
+    toolchain = Toolchain(read_settings())
+    paths = {item.name: asyncio.run(toolchain.find(item)) for item in (ETCD, KUBE_APISERVER)}
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
         processes = Processes(Path(folder))
         try:

@@ -94,7 +94,7 @@ class Processes:
 
 
 def _retry(action: Callable[[], Any]) -> Any:
-    """Repeat the action while the database or the program is down."""
+    """Repeat the action while the database or Foretell is down."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         try:

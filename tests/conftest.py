@@ -19,11 +19,11 @@ from psycopg_pool import ConnectionPool
 
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate
-from foretell.system.programs import OPA
 from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import OPA
 from tests.support.shared_sandbox import open_shared_sandbox
-from tests.support.tools.downloads import find_program
+from tests.support.tools.downloads import find_tool
 
 # No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
 # so that it doesn't fail by chance. `make fuzz` looks for new ones.
@@ -43,7 +43,7 @@ SERVER_VARIABLE = "FORETELL_TEST_DATABASE_URL"
 _database_numbers = count(1)
 _directory_numbers = count(1)
 
-# Git sets these for hooks and `rebase --exec`. The git programs that tests start would write to
+# Git sets these for hooks and `rebase --exec`. The git commands that tests start would write to
 # that repository, whatever their folder is.
 for _name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR"):
     os.environ.pop(_name, None)
@@ -51,7 +51,7 @@ for _name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR"):
 # An API server takes seconds to start. Only its own tests turn it on.
 os.environ["FORETELL_VALIDATE_OBJECTS"] = "false"
 
-# Shells start background jobs with SIGINT ignored. The programs that tests interrupt inherit that.
+# Shells start background jobs with SIGINT ignored. The tools that tests interrupt inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -193,14 +193,14 @@ def database(shared_database: str, cleanup_pool: ConnectionPool) -> Iterator[str
 
 
 @pytest.fixture(scope="session")
-def opa_program() -> Path:
+def opa_tool() -> Path:
     """Return the installed `opa`, or download it once into Foretell's own cache folder."""
-    return find_program(OPA)
+    return find_tool(OPA)
 
 
 @pytest.fixture
-def cache_with_opa(tmp_path: Path, opa_program: Path) -> Path:
-    """A new cache folder that shares the downloaded programs of Foretell's own."""
+def cache_with_opa(tmp_path: Path, opa_tool: Path) -> Path:
+    """A new cache folder that shares the downloaded tools of Foretell's own."""
     folder = tmp_path / "cache"
     folder.mkdir()
     (folder / "programs").symlink_to(read_settings().cache_dir / "programs")

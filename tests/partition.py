@@ -1,6 +1,6 @@
 """Run workers in separate network namespaces, count their renders, and cut one off.
 
-`python -m tests.partition` needs root, iproute2 and the programs of `make real-programs`. It fails
+`python -m tests.partition` needs root, iproute2 and the tools of `make real-tools`. It fails
 if a shared render is repeated, or if a result is lost or saved twice.
 """
 
@@ -29,7 +29,7 @@ from tests.chaos import POLICY
 from tests.support.processes import Processes
 from tests.support.server.installation import FORETELL, PLAN
 from tests.support.server.postgres import PostgresServer
-from tests.support.tools.build import MissingProgram, find
+from tests.support.tools.build import MissingTool, find
 
 WORKERS = 4
 VARIANTS = 8
@@ -220,8 +220,8 @@ def main() -> None:
         print("skipped: cutting a worker off the network needs root permissions and iproute2")
         return
     try:
-        postgres_programs = find("postgres").parent
-    except MissingProgram as error:
+        postgres_tools = find("postgres").parent
+    except MissingTool as error:
         sys.exit(f"Cannot cut a worker off the network: {error}")
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
     with (
@@ -229,7 +229,7 @@ def main() -> None:
         tempfile.TemporaryDirectory(prefix="foretell-partition-") as folder,
         tempfile.TemporaryDirectory(prefix="foretell-postgres-") as postgres_folder,
     ):
-        postgres = PostgresServer(postgres_programs, Path(postgres_folder))
+        postgres = PostgresServer(postgres_tools, Path(postgres_folder))
         try:
             asyncio.run(run(Path(folder), postgres.start(f"{SUBNET}.254")))
         finally:

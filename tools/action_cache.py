@@ -1,4 +1,4 @@
-"""The cache of the GitHub Action: Foretell itself, programs, providers and charts.
+"""The cache of the GitHub Action: Foretell itself, tools, providers and charts.
 
 Usage, in the steps of `action.yml`: python -I action_cache.py find|unpack|fill
 
@@ -32,7 +32,8 @@ FILL_SECONDS = 900
 PUBLIC_VARIABLES = (
     *("PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS"),
     *("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "https_proxy", "http_proxy", "no_proxy"),
-    *("FORETELL_DOWNLOAD_PROGRAMS", "FORETELL_PROGRAM_CHANNEL"),
+    *("FORETELL_DOWNLOAD_TOOLS", "FORETELL_TOOL_CHANNEL"),
+    *("FORETELL_DOWNLOAD_PROGRAMS", "FORETELL_PROGRAM_CHANNEL"),  # their former names
 )
 
 
@@ -121,9 +122,9 @@ def download_without_logins() -> None:
         command += [f"--file={os.environ['FILE']}"] if os.environ["FILE"] else []
         with suppress(subprocess.TimeoutExpired):  # the downloads so far still help
             subprocess.run(command, env=env, capture_output=True, timeout=FILL_SECONDS)
-    programs = sorted(path.name for path in DOWNLOADS.glob("programs/*"))
+    tools = sorted(path.name for path in DOWNLOADS.glob("programs/*"))
     charts = len(list(DOWNLOADS.glob("charts/*.tgz")))
-    print(f"Charts in the cache: {charts}. Programs: {', '.join(programs) or 'none'}")
+    print(f"Charts in the cache: {charts}. Tools: {', '.join(tools) or 'none'}")
 
 
 def hash_file(path: Path) -> str:

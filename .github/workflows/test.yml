@@ -40,12 +40,12 @@ jobs:
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         if: matrix.job == 'real'
         with:
-          # The programs that take minutes to compile.
+          # The tools that take minutes to compile.
           path: |
             ~/.cache/foretell/real/argocd-*
             ~/.cache/foretell/real/clusterctl-*
             ~/.cache/foretell/real/kustomize-controller-*
-          key: programs-${{ hashFiles('tests/support/tools/build.py', 'tests/support/tools/*/go.sum') }}
+          key: tools-${{ hashFiles('tests/support/tools/build.py', 'tests/support/tools/*/go.sum') }}
       - run: .ci/run "$JOB"
         env:
           JOB: ${{ matrix.job }}

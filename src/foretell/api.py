@@ -77,7 +77,7 @@ async def plan_async(
     inventory: str | os.PathLike[str] | None = None,
     validate: bool = True,
 ) -> Report:
-    """Like `plan`, in the caller's event loop. Canceling it stops the programs that it started."""
+    """Like `plan`, in the caller's event loop. Canceling it stops the tools that it started."""
     if not os.path.isdir(path):
         raise InvalidRequest(f"{os.fspath(path)} isn't a folder: pass that of a git repository")
     file = None if inventory is None else Path(inventory)

@@ -11,7 +11,7 @@ ForetellError
 ├── IllegalTransition     a bug, or two processes changed the same state      HTTP 409
 └── AgentError            one target can't be planned
     ├── AgentUnavailable  timeout, 5xx, lock: retried until the deadline
-    ├── MachineFailure    a program timed out, was killed or is missing: errored at once
+    ├── MachineFailure    a tool timed out, was killed or is missing: errored at once
     └── AgentRejected     wrong config, 4xx: errored at once
         ├── VersionNotFound  errored even if a failed download would be unknown
         └── NotRenderable may be valid: unknown instead of errored
@@ -129,7 +129,7 @@ class AgentUnavailable(AgentError):
 
 
 class MachineFailure(AgentError):
-    """A program timed out, was killed, or can't run here. That says nothing about its input.
+    """A tool timed out, was killed, or can't run here. That says nothing about its input.
 
     It's no AgentRejected, so that code which tolerates an invalid source lets it through.
     """
@@ -137,8 +137,8 @@ class MachineFailure(AgentError):
     reason = "machine"
 
 
-class ProgramUnusable(MachineFailure):
-    """A program such as helm is missing on this machine, or doesn't work."""
+class ToolUnusable(MachineFailure):
+    """A tool such as helm is missing on this machine, or doesn't work."""
 
 
 class AgentRejected(AgentError):

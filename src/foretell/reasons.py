@@ -72,12 +72,12 @@ class Reason(StrEnum):
 
     Decrypt the file on your machine, and review its change there."""
     PLUGIN = "plugin"
-    """The objects come from a plug-in, a hook or another program, which a plan never runs.
+    """The objects come from a plug-in, a hook or another tool, which a plan never runs.
 
     `only Argo CD can run its plug-in vault`
 
     Say [which tool gives the same objects](../guides/argo-cd.md#plug-ins), or review the change
-    where the program can run."""
+    where the tool can run."""
     UNKNOWN_CLUSTERS = "unknown-clusters"
     """An ApplicationSet makes an Application for each cluster, and the clusters aren't in git.
 
@@ -92,7 +92,7 @@ class Reason(StrEnum):
 
     Define the value in git, or [let Argo CD render](../guides/argo-cd-server.md)."""
     MISSING_SETTING = "missing-setting"
-    """The plan needs a setting, a library or a program that Foretell wasn't given.
+    """The plan needs a setting, a library or a tool that Foretell wasn't given.
 
     `it uses $KUBE_VERSION`
 

@@ -47,9 +47,9 @@ def import_modules(package: ModuleType) -> list[ModuleType]:
     return [package, *(importlib.import_module(module.name) for module in modules)]
 
 
-def find_unknown_options(line: str, program: Any) -> list[str]:
+def find_unknown_options(line: str, tool: Any) -> list[str]:
     """Return the options in `foretell COMMAND … --option` that the command doesn't have."""
-    command, args = program, line.split()[1:]
+    command, args = tool, line.split()[1:]
     while args and hasattr(command, "get_command") and command.get_command(None, args[0]):
         command = command.get_command(None, args.pop(0))
     valid = {option for param in command.params for option in (*param.opts, *param.secondary_opts)}
@@ -58,7 +58,7 @@ def find_unknown_options(line: str, program: Any) -> list[str]:
 
 
 def test_every_documented_option_exists(documents: dict[Path, str]) -> None:
-    program = typer.main.get_command(app)
+    tool = typer.main.get_command(app)
     lines = {
         (str(path), line)
         for path, text in documents.items()
@@ -66,11 +66,11 @@ def test_every_documented_option_exists(documents: dict[Path, str]) -> None:
         if " -" in line
     }
     assert len(lines) > 20
-    assert find_unknown_options("foretell inventory apply x --dry-run -f", program) == [
+    assert find_unknown_options("foretell inventory apply x --dry-run -f", tool) == [
         "--dry-run",
         "-f",
     ]
-    unknown = {(path, line): find_unknown_options(line, program) for path, line in lines}
+    unknown = {(path, line): find_unknown_options(line, tool) for path, line in lines}
     assert {key: options for key, options in unknown.items() if options} == {}
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from foretell.system.programs import HELM
+from foretell.system.toolchain import HELM
 from tests.e2e.bad_charts import (
     CANARY,
     CANARY_VARIABLE,
@@ -25,7 +25,7 @@ from tests.support.server.installation import (
     put_inventory,
     request_plan,
 )
-from tests.support.tools.downloads import find_program
+from tests.support.tools.downloads import find_tool
 
 ENCODED = base64.b64encode(CANARY.encode()).decode()
 EXPECTED_ERRORS = {
@@ -46,7 +46,7 @@ EXPECTED_ERRORS = {
 @pytest.fixture(scope="module")
 def shared_installation() -> Iterator[Installation]:
     """Start a server that can read the repository of broken charts and has a secret."""
-    helm = find_program(HELM)
+    helm = find_tool(HELM)
     with (
         open_installation() as installation,
         tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder,

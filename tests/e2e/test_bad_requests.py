@@ -1,4 +1,4 @@
-"""The running program rejects invalid requests, and continues to work."""
+"""The running server rejects invalid requests, and continues to work."""
 
 from collections.abc import Iterator
 from typing import Any

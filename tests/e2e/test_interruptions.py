@@ -119,7 +119,7 @@ def test_sigterm_stops_a_local_plan_permanently(
     assert result.returncode == 0, result.stderr
 
 
-def test_a_killed_server_leaves_no_programs_and_no_temporary_files(
+def test_a_killed_server_leaves_no_tools_and_no_temporary_files(
     installation: Installation, tmp_path: Path
 ) -> None:
     (tmp_path / "chart").mkdir()

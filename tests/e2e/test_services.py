@@ -1,4 +1,4 @@
-"""The stand-ins of `python -m tests.support.services` work with the installed program."""
+"""The stand-ins of `python -m tests.support.services` work with the installed command."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Fixtures that find or start the real programs."""
+"""Fixtures that find or start the real tools."""
 
 import faulthandler
 import os
@@ -28,11 +28,11 @@ from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
 from tests.support.processes import Processes
 from tests.support.server.postgres import PostgresServer
-from tests.support.tools.build import MissingProgram, find, get_cache_folder, install, read_version
+from tests.support.tools.build import MissingTool, find, get_cache_folder, install, read_version
 from tests.support.tools.debian_root import build_debian_root
 from tests.support.tools.image import Image, build_image
 
-_PROGRAM_PROPERTY = "real program"
+_TOOL_PROPERTY = "real tool"
 _SLOW_FIXTURE_BY_FILE = {
     **dict.fromkeys(("test_argo_import", "test_argo_server", "test_argocd_agent"), "argo_cd"),
     **dict.fromkeys(("test_chart", "test_ci_templates", "test_image"), "image"),
@@ -100,20 +100,20 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _Schedu
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print the versions of the programs that the tests used."""
+    """Print the versions of the tools that the tests used."""
     versions = {
         str(value)
         for reports in terminalreporter.stats.values()
         for report in reports
         for name, value in getattr(report, "user_properties", ())
-        if name == _PROGRAM_PROPERTY
+        if name == _TOOL_PROPERTY
     }
-    terminalreporter.section("real programs used")
+    terminalreporter.section("real tools used")
     for line in sorted(versions) or ["none"]:
         terminalreporter.write_line(line)
 
 
-def _skip_or_fail(error: MissingProgram) -> NoReturn:
+def _skip_or_fail(error: MissingTool) -> NoReturn:
     if os.environ.get("CI") == "true":
         pytest.fail(str(error), pytrace=False)
     pytest.skip(str(error))
@@ -128,7 +128,7 @@ def _install(name: str) -> Path:
 
 
 @pytest.fixture(scope="session")
-def find_real_program(pytestconfig: pytest.Config) -> FindTool:
+def find_real_tool(pytestconfig: pytest.Config) -> FindTool:
     """Return a function that finds a tool of `tests/support/tools/build.py` by its name.
 
     With `--install-tools`, it installs a missing tool. If the tool is still missing, the test is
@@ -137,31 +137,31 @@ def find_real_program(pytestconfig: pytest.Config) -> FindTool:
     may_install = pytestconfig.getoption("install_tools")
 
     def find_tool(name: str) -> Path:
-        with suppress(MissingProgram):
+        with suppress(MissingTool):
             return find(name)
         try:
             return _install(name) if may_install else find(name)
-        except MissingProgram as error:
+        except MissingTool as error:
             _skip_or_fail(error)
 
     return find_tool
 
 
 @pytest.fixture
-def real_program(request: pytest.FixtureRequest, find_real_program: FindTool) -> FindTool:
-    """Like `find_real_program`, but also record the tool's version for the summary."""
+def real_tool(request: pytest.FixtureRequest, find_real_tool: FindTool) -> FindTool:
+    """Like `find_real_tool`, but also record the tool's version for the summary."""
 
     def find_and_record(name: str) -> Path:
-        path = find_real_program(name)
+        path = find_real_tool(name)
         description = f"{name}: {read_version(name)}, {path}"
-        request.node.user_properties.append((_PROGRAM_PROPERTY, description))
+        request.node.user_properties.append((_TOOL_PROPERTY, description))
         return path
 
     return find_and_record
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _inspect_programs_once() -> Iterator[None]:
+def _inspect_tools_once() -> Iterator[None]:
     """Ask each real helm and OpenTofu for its version once. That takes as long as a small plan."""
 
     def remember(inspect: Callable[[Path], Awaitable[T]]) -> Callable[[Path], Awaitable[T]]:
@@ -181,22 +181,22 @@ def _inspect_programs_once() -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def debian_root(find_real_program: FindTool) -> Path:
+def debian_root(find_real_tool: FindTool) -> Path:
     """Return the root folder of a Debian with git and curl, and without Python.
 
     All runs share the folder. To change it, use a copy or an overlay.
     """
-    find_real_program("debootstrap")
+    find_real_tool("debootstrap")
     try:
         return build_debian_root()
-    except MissingProgram as error:
+    except MissingTool as error:
         _skip_or_fail(error)
 
 
 @pytest.fixture(scope="session")
-def image(find_real_program: FindTool, debian_root: Path) -> Iterator[Image]:
+def image(find_real_tool: FindTool, debian_root: Path) -> Iterator[Image]:
     """Build Foretell's container image for this session."""
-    with build_image(find_real_program, debian_root) as built:
+    with build_image(find_real_tool, debian_root) as built:
         yield built
 
 
@@ -209,9 +209,9 @@ def data_folder() -> Iterator[str]:
 
 
 @pytest.fixture(scope="session")
-def server_postgres(find_real_program: FindTool) -> Iterator[str]:
+def server_postgres(find_real_tool: FindTool) -> Iterator[str]:
     """Start a PostgreSQL server for this session, and return its DSN."""
-    bin_folder = find_real_program("postgres").parent
+    bin_folder = find_real_tool("postgres").parent
     with tempfile.TemporaryDirectory(prefix="foretell-postgres-") as folder:
         server = PostgresServer(bin_folder, Path(folder))
         try:
@@ -235,39 +235,39 @@ ACCOUNTS = {
 
 
 @pytest.fixture(scope="module")
-def argo_cd(find_real_program: FindTool) -> ArgoCd:
+def argo_cd(find_real_tool: FindTool) -> ArgoCd:
     """Return a real Argo CD, with a token for each of `ACCOUNTS`."""
-    return _share("argo_cd", lambda: _start_argo_cd(find_real_program))
+    return _share("argo_cd", lambda: _start_argo_cd(find_real_tool))
 
 
 @contextmanager
-def _start_argo_cd(find_real_program: FindTool) -> Iterator[ArgoCd]:
+def _start_argo_cd(find_real_tool: FindTool) -> Iterator[ArgoCd]:
     with (
         tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as folder,
-        start_argo_cd(find_real_program, Path(folder), ACCOUNTS) as started,
+        start_argo_cd(find_real_tool, Path(folder), ACCOUNTS) as started,
     ):
         yield started
 
 
 @pytest.fixture(scope="session")
-def gitea(find_real_program: FindTool) -> Iterator[Gitea]:
+def gitea(find_real_tool: FindTool) -> Iterator[Gitea]:
     """Start a real Gitea for this session. Each test creates its own repository."""
-    with start_gitea(find_real_program("gitea"), find_real_program("act")) as started:
+    with start_gitea(find_real_tool("gitea"), find_real_tool("act")) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def kubernetes(find_real_program: FindTool) -> Kubernetes:
+def kubernetes(find_real_tool: FindTool) -> Kubernetes:
     """Return a real API server without Argo CD."""
-    return _share("kubernetes", lambda: _start_kubernetes(find_real_program))
+    return _share("kubernetes", lambda: _start_kubernetes(find_real_tool))
 
 
 @contextmanager
-def _start_kubernetes(find_real_program: FindTool) -> Iterator[Kubernetes]:
+def _start_kubernetes(find_real_tool: FindTool) -> Iterator[Kubernetes]:
     with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
         processes = Processes(Path(folder))
         try:
-            started = start_kubernetes(find_real_program, processes, Path(folder))
+            started = start_kubernetes(find_real_tool, processes, Path(folder))
             with closing(started.http):
                 yield started
         finally:
@@ -275,26 +275,24 @@ def _start_kubernetes(find_real_program: FindTool) -> Iterator[Kubernetes]:
 
 
 @pytest.fixture(scope="session")
-def api_server_programs(
-    find_real_program: FindTool, tmp_path_factory: pytest.TempPathFactory
-) -> Path:
+def api_server_tools(find_real_tool: FindTool, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a folder for KUBEBUILDER_ASSETS."""
     folder = tmp_path_factory.mktemp("assets")
     for name in ("etcd", "kube-apiserver"):
-        (folder / name).symlink_to(find_real_program(name))
+        (folder / name).symlink_to(find_real_tool(name))
     return folder
 
 
 @pytest.fixture(scope="module")
-def cluster(find_real_program: FindTool) -> Cluster:
+def cluster(find_real_tool: FindTool) -> Cluster:
     """Start an API server and the Job controller. The operator is installed, but doesn't run."""
-    return _share("cluster", lambda: start_cluster(find_real_program))
+    return _share("cluster", lambda: start_cluster(find_real_tool))
 
 
 @pytest.fixture(scope="module")
-def cluster_with_operator(find_real_program: FindTool) -> Cluster:
+def cluster_with_operator(find_real_tool: FindTool) -> Cluster:
     """Start an API server and `foretell operator`."""
-    return _share("operator", lambda: start_cluster(find_real_program, has_operator=True))
+    return _share("operator", lambda: start_cluster(find_real_tool, has_operator=True))
 
 
 @pytest.fixture
@@ -306,11 +304,11 @@ async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
 
 
 @pytest.fixture
-async def planner(real_program: FindTool, tmp_path: Path) -> AsyncIterator[Planner]:
-    """Give the agents `kustomize` and `manifests` their real programs."""
+async def planner(real_tool: FindTool, tmp_path: Path) -> AsyncIterator[Planner]:
+    """Give the agents `kustomize` and `manifests` their real tools."""
     settings = make_settings(
-        helm=real_program("helm4"),
-        kustomize=real_program("kustomize"),
+        helm=real_tool("helm4"),
+        kustomize=real_tool("kustomize"),
         cache_dir=tmp_path / "cache",
         private_hosts=("127.0.0.1",),
     )
@@ -319,9 +317,9 @@ async def planner(real_program: FindTool, tmp_path: Path) -> AsyncIterator[Plann
 
 
 @pytest.fixture
-def shop(real_program: FindTool, tmp_path: Path, monkeypatch, capsys) -> Shop:
+def shop(real_tool: FindTool, tmp_path: Path, monkeypatch, capsys) -> Shop:
     """Return a repository whose pull requests are planned with the real tools."""
-    programs = {"HELM": "helm4", "KUSTOMIZE": "kustomize", "HELMFILE": "helmfile", "OPA": "opa"}
-    for name, program in programs.items():
-        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+    tools = {"HELM": "helm4", "KUSTOMIZE": "kustomize", "HELMFILE": "helmfile", "OPA": "opa"}
+    for name, tool in tools.items():
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_tool(tool)))
     return make_shop(tmp_path, monkeypatch, capsys)

@@ -8,7 +8,7 @@ import sys
 import time
 from contextlib import suppress
 
-from tests.support.operator.cluster import Cluster, Namespace, download_programs, start_cluster
+from tests.support.operator.cluster import Cluster, Namespace, download_tools, start_cluster
 from tests.support.waiting import TIMEOUT
 
 CHANGE = """--type merge -p '{"spec":{"variables":{"size":"large"}}}'"""
@@ -60,7 +60,7 @@ def approve_a_change(cluster: Cluster) -> None:
 
 def main() -> None:
     with suppress(KeyboardInterrupt):
-        download_programs()
+        download_tools()
         print("Starting a Kubernetes API server, and installing the operator's chart.", flush=True)
         with start_cluster(has_operator=True) as cluster:
             approve_a_change(cluster)

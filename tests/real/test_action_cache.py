@@ -127,7 +127,7 @@ async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
 
 
 async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
-    job: Job, real_program
+    job: Job, real_tool
 ) -> None:
     downloads, temporary = job.folder / "foretell-downloads", job.folder
     for name in ("terraform/providers/a/provider", "charts/earlier.tgz", "fingerprints/a.json"):
@@ -149,10 +149,8 @@ async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
             f"repositories: [{{url: '{private.url}', username: me, password: {CANARY}}}]"
         )
         variables = {"HOME": str(temporary), "HELM_REPOSITORY_CONFIG": str(candidates)}
-        variables["PATH"] = f"{real_program('helm4').parent}:{os.environ['PATH']}"
-        outputs = await job.run(
-            "fill", PREFIX="a-", FORETELL_DOWNLOAD_PROGRAMS="false", **variables
-        )
+        variables["PATH"] = f"{real_tool('helm4').parent}:{os.environ['PATH']}"
+        outputs = await job.run("fill", PREFIX="a-", FORETELL_DOWNLOAD_TOOLS="false", **variables)
     assert {credentials for _, credentials in private.requests} == {""}
     content = (temporary / "foretell.tar").read_bytes()
     assert CANARY.encode() not in content

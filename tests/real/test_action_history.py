@@ -22,8 +22,8 @@ spec: {storageClassName: %s}
 
 
 @pytest.fixture
-def runner(real_program, tmp_path: Path) -> Runner:
-    return Runner(real_program("act"), tmp_path)
+def runner(real_tool, tmp_path: Path) -> Runner:
+    return Runner(real_tool("act"), tmp_path)
 
 
 async def plan_claim(

@@ -66,13 +66,13 @@ def make_pull_request(folder: Path, more_files: Mapping[str, str]) -> Branches:
 
 
 @pytest.fixture
-def runner(debian_root: Path, real_program, tmp_path: Path) -> Iterator[Runner]:
+def runner(debian_root: Path, real_tool, tmp_path: Path) -> Iterator[Runner]:
     # Writing and deleting a whole system is slow on a disk.
     subprocess.run(["mount", "--types", "tmpfs", "tmpfs", tmp_path], check=True)
     try:
-        runner = DebianRunner(real_program("act"), tmp_path, debian_root)
+        runner = DebianRunner(real_tool("act"), tmp_path, debian_root)
         # GitHub's Ubuntu runners have helm.
-        runner.install_program(real_program("helm3"))
+        runner.install_tool(real_tool("helm3"))
         yield runner
     finally:
         subprocess.run(["umount", "--lazy", tmp_path], check=True)

@@ -19,11 +19,11 @@ from tests.support.waiting import TIMEOUT
 
 
 @pytest.fixture
-def env(real_program: Callable[[str], Path], cache_with_opa: Path) -> Iterator[dict[str, str]]:
-    programs = (real_program(name).parent for name in ("helm4", "etcd", "kube-apiserver"))
+def env(real_tool: Callable[[str], Path], cache_with_opa: Path) -> Iterator[dict[str, str]]:
+    tools = (real_tool(name).parent for name in ("helm4", "etcd", "kube-apiserver"))
     with open_installation() as installation:
         yield os.environ | {
-            "PATH": os.pathsep.join([*map(str, programs), os.environ["PATH"]]),
+            "PATH": os.pathsep.join([*map(str, tools), os.environ["PATH"]]),
             "FORETELL_CACHE_DIR": str(cache_with_opa),
             "FORETELL_DATA_DIR": str(installation.data_folder),
         }
@@ -111,10 +111,10 @@ def test_the_installed_demo_server_works_at_each_start(env: dict[str, str]) -> N
 
 
 def test_the_operator_refuses_one_approval_and_applies_the_other(
-    env: dict[str, str], real_program: Callable[[str], Path]
+    env: dict[str, str], real_tool: Callable[[str], Path]
 ) -> None:
     for name in ("kube-controller-manager", "kubectl", "tofu"):
-        real_program(name)
+        real_tool(name)
     output = read_output("demo-operator", env)
     steps = r'Pending.*"bob".*must be your own username.*"alice".*patched.*Applied'
     assert re.search(steps, output, re.DOTALL), output

@@ -13,7 +13,7 @@ from foretell.model.finding import NOT_VALIDATED
 from foretell.operator.client.config import load_context
 from tests.support.operator.cluster import EXAMPLES, RUNNER_IMAGE, Cluster
 from tests.support.operator.scenario import Scenario
-from tests.support.tools.build import PROGRAMS
+from tests.support.tools.build import TOOLS
 from tests.support.tools.image import Image
 from tests.support.waiting import TIMEOUT
 
@@ -41,21 +41,21 @@ def test_the_user_is_not_root_and_can_only_write_to_tmp(image: Image) -> None:
 
 
 def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) -> None:
-    assert "FORETELL_DOWNLOAD_PROGRAMS=false" in image.config["Env"]
+    assert "FORETELL_DOWNLOAD_TOOLS=false" in image.config["Env"]
     report = run(image, *image.config["Entrypoint"], "demo")
     assert "Denied on production by `two-replicas`" in report
     assert NOT_VALIDATED not in report
 
 
 def test_it_has_kustomize_and_ssh(image: Image) -> None:
-    assert run(image, "kustomize", "version").strip() == f"v{PROGRAMS['kustomize'].version}"
+    assert run(image, "kustomize", "version").strip() == f"v{TOOLS['kustomize'].version}"
     assert "user foretell" in run(image, "ssh", "-G", "localhost")
 
 
 def test_it_has_no_tools_for_development(image: Image) -> None:
     folders = ("opt/foretell/bin", "usr/local/bin", "usr/bin")
-    programs = {path.name for folder in folders for path in (image.root / folder).iterdir()}
-    assert programs & {"foretell", "pip", "uv", "gcc", "pytest", "mypy"} == {"foretell"}
+    tools = {path.name for folder in folders for path in (image.root / folder).iterdir()}
+    assert tools & {"foretell", "pip", "uv", "gcc", "pytest", "mypy"} == {"foretell"}
 
 
 def test_python_compiles_no_module_at_startup(image: Image) -> None:
@@ -129,7 +129,7 @@ async def test_a_job_needs_only_a_module_and_opentofu(image, cluster, manager_cl
     assert scenario.document["status"]["exports"] == {"zone": "a"}
 
 
-def test_the_example_containerfile_builds_a_module_image(real_program, tmp_path):
+def test_the_example_containerfile_builds_a_module_image(real_tool, tmp_path):
     """No registry is reachable, so one image with only OpenTofu replaces both base images."""
     if os.geteuid() != 0:
         pytest.skip("building an image needs root permissions")
@@ -137,12 +137,12 @@ def test_the_example_containerfile_builds_a_module_image(real_program, tmp_path)
     storage = [f"--root={tmp_path}/images", f"--runroot={tmp_path}/run", "--storage-driver=vfs"]
 
     def buildah(*arguments: str | Path) -> str:
-        command = [real_program("buildah"), *storage, *arguments]
+        command = [real_tool("buildah"), *storage, *arguments]
         environment = os.environ | {"BUILDAH_ISOLATION": "chroot"}
         return subprocess.check_output(command, env=environment, text=True).strip()
 
     base = buildah("from", "scratch")
-    buildah("copy", base, real_program("tofu"), "/usr/local/bin/tofu")
+    buildah("copy", base, real_tool("tofu"), "/usr/local/bin/tofu")
     for loader in Path("/").glob("lib*/ld-linux*.so*"):
         buildah("copy", base, loader.resolve(), loader)
     buildah("commit", "--rm", base, "base")

@@ -24,8 +24,8 @@ WORKFLOWS = list_documented_workflows()
 
 
 @pytest.fixture
-def runner(real_program: Callable[[str], Path], tmp_path: Path) -> Runner:
-    return Runner(real_program("act"), tmp_path)
+def runner(real_tool: Callable[[str], Path], tmp_path: Path) -> Runner:
+    return Runner(real_tool("act"), tmp_path)
 
 
 def run_jobs(
@@ -48,9 +48,7 @@ def replace_steps(job: dict[str, Any], script: str) -> None:
     job["steps"] = [{"id": "plan", "shell": "bash", "run": script}]
 
 
-def test_actionlint_accepts_all_workflows(
-    real_program: Callable[[str], Path], tmp_path: Path
-) -> None:
+def test_actionlint_accepts_all_workflows(real_tool: Callable[[str], Path], tmp_path: Path) -> None:
     # As a local action, its inputs and outputs are checked too.
     (tmp_path / "action.yml").symlink_to(ROOT / "action.yml")
     (tmp_path / ".git").mkdir()
@@ -60,11 +58,11 @@ def test_actionlint_accepts_all_workflows(
         (folder / f"{name}.yml").write_text(re.sub(rf"\S*{ACTION_NAME}", "./", text))
     for workflow in ROOT.glob(".github/workflows/*.yml"):
         (folder / workflow.name).write_text(workflow.read_text())
-    process = subprocess.run([real_program("actionlint")], cwd=tmp_path, capture_output=True)
+    process = subprocess.run([real_tool("actionlint")], cwd=tmp_path, capture_output=True)
     assert process.returncode == 0, (process.stdout + process.stderr).decode()
 
 
-def test_zizmor_accepts_all_workflows(real_program: Callable[[str], Path], tmp_path: Path) -> None:
+def test_zizmor_accepts_all_workflows(real_tool: Callable[[str], Path], tmp_path: Path) -> None:
     for name, text in WORKFLOWS.items():
         pinned = re.sub(rf"\S*{ACTION_NAME}", f"acme/foretell@{'a' * 40}", text)
         (tmp_path / f"{name}.yml").write_text(pinned)
@@ -74,7 +72,7 @@ def test_zizmor_accepts_all_workflows(real_program: Callable[[str], Path], tmp_p
         *ROOT.glob(".github/workflows/*.yml"),
     ]
     process = subprocess.run(
-        [real_program("zizmor"), "--offline", "--strict-collection", *files], capture_output=True
+        [real_tool("zizmor"), "--offline", "--strict-collection", *files], capture_output=True
     )
     assert process.returncode == 0, (process.stdout + process.stderr).decode()
 

@@ -56,7 +56,7 @@ class Processes:
             time.sleep(0.05)
 
     def stop(self) -> None:
-        """Stop all programs, the last started one first."""
+        """Stop all tools, the last started one first."""
         for name in reversed(list(self._running)):
             child = self._running.pop(name)
             child.terminate()
@@ -67,7 +67,7 @@ class Processes:
                 child.wait()
 
     def kill(self) -> None:
-        """Stop all programs at once. An API server would take seconds to stop in order."""
+        """Stop all tools at once. An API server would take seconds to stop in order."""
         for child in self._running.values():
             child.kill()
         self.stop()

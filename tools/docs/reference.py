@@ -47,7 +47,7 @@ SETTINGS_TITLES = {
     "Github": "GitHub",
     "Gitlab": "GitLab",
     "PlanLimit": "Plans",
-    "Program": "Programs",
+    "Tool": "Tools",
 }
 
 

@@ -244,7 +244,7 @@ class StackApplier:
         assert config.plan_key is not None, "the repository has a key"
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack)
-        cli, programs = environment.cli, environment.unit_programs
+        cli, unit_tools = environment.cli, environment.unit_tools
         rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets)
         masker = Masker(prepared.variables, rules, target.sensitive_outputs)
         for name, text in stack.read_folder(stack.module).items():
@@ -279,7 +279,7 @@ class StackApplier:
                 target.ambiguity_if_no_state,
                 await runner.changes_encryption(context, stack),
             ),
-            terragrunt=programs.terragrunt if programs else None,
+            terragrunt=unit_tools.terragrunt if unit_tools else None,
         )
         (name,) = name_stacks([_identify(context)])  # the lines of parallel stacks alternate
         label = format_stack_name(name, self.repository.origin.name)

@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.text import Text
 
 from foretell.report.terminal import make_console
-from foretell.system.program_log import describe_activity
+from foretell.system.tool_log import describe_activity
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
 

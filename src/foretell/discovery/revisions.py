@@ -1,6 +1,6 @@
 """Get the inventories of two revisions, from their inventory files or by discovery.
 
-Nothing here runs a program, or reads outside the two checkouts and their inventory paths.
+Nothing here runs a tool, or reads outside the two checkouts and their inventory paths.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Let a pull request's inventory use only the secrets, URLs and programs of the target branch.
+"""Let a pull request's inventory use only the secrets, URLs and tools of the target branch.
 
 A config is split into *privileges*. It's allowed if the target branch has each of them too. No
 template is rendered: a privilege has the template's text and all values that it can read.
@@ -77,7 +77,7 @@ def make_refusal(subject: str) -> InvalidRequest:
     """Return the error for a config that the target branch doesn't allow."""
     return InvalidRequest(
         f"the target branch's inventory doesn't allow this use of {subject}. A pull request gets "
-        "no new secret, URL or program, so this configuration is planned only after the merge"
+        "no new secret, URL or tool, so this configuration is planned only after the merge"
     )
 
 
@@ -131,7 +131,7 @@ def _list_environment_privileges(side: Side) -> dict[str, str]:
 
 
 def _list_fixed_keys(side: Side, code_keys: Collection[str]) -> Iterator[tuple[str, Any]]:
-    """Yield the keys that give code its programs and secrets, with their template inputs."""
+    """Yield the keys that give code its tools and secrets, with their template inputs."""
     for key, value in side.agent_config.items():
         is_map = isinstance(value, Mapping) and read_secret_reference(value) is None
         items = {f"{key}.{name}": value[name] for name in value} if is_map else {key: value}

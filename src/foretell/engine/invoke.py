@@ -25,8 +25,8 @@ from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
-from foretell.system.program_log import explain_programs, report_activity
 from foretell.system.quiet import get_log
+from foretell.system.tool_log import explain_tools, report_activity
 from foretell.text.wording import pluralize
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
@@ -179,7 +179,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
     """Call `agent.plan`, and return its results, a final status, or when to poll again."""
     context = _make_attempt_context(invocation)
     identifier = str(context.side.resource.get("identifier"))
-    with explain_programs(f"target {identifier}"), report_activity(identifier):
+    with explain_tools(f"target {identifier}"), report_activity(identifier):
         outcome: object = await agent.plan(context, invocation.state)
     match outcome:
         case Pending():

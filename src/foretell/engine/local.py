@@ -17,12 +17,12 @@ from foretell.policy.validator import Validator
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.programs import Programs
 from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
 from foretell.system.sandbox import Isolation, ThreadIsolation
 from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.settings.agents import find_entry_points
+from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_folder
 
 
@@ -45,15 +45,15 @@ def make_tools(  # noqa: PLR0913
         settings, trusted=isolation is None, in_pipeline=in_pipeline
     )
     is_local = agent_settings.is_local
-    programs = Programs(settings, on_server=not is_local)
-    api_servers = ApiServers(programs, settings.crd_schemas) if settings.validate_objects else None
+    toolchain = Toolchain(settings, on_server=not is_local)
+    api_servers = ApiServers(toolchain, settings.crd_schemas) if settings.validate_objects else None
     return AgentTools(
         clock=clock or SystemClock(),
         secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
         isolation=isolation or ThreadIsolation(),
-        programs=programs,
+        toolchain=toolchain,
         rate_limiter=rate_limiter,
         secret_key=secret_key,
         settings=agent_settings,
@@ -95,7 +95,7 @@ async def open_runner(
         if has_rules:
             from foretell.policy.opa import Opa
 
-            validator = Opa(tools.programs, has_plugins=has_plugin_agents())
+            validator = Opa(tools.toolchain, has_plugins=has_plugin_agents())
         installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
         agents = await stack.enter_async_context(Registry(tools, installed))
         yield make_runner(settings, tools, agents, validator)

@@ -278,7 +278,7 @@ def _keep_plan_settings(
 def _list_discovered_authority(
     base_configs: Sequence[PlanInputs], newcomers: Set[str]
 ) -> list[Inventory]:
-    """Return the inventories whose secrets, URLs and programs a discovered deployment may use.
+    """Return the inventories whose secrets, URLs and tools a discovered deployment may use.
 
     The head's files have put the `newcomers` into their environments, so those allow nothing.
     """

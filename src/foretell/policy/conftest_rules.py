@@ -66,7 +66,7 @@ class _CompiledDirectory:
 
 
 class ConftestRules:
-    """Checks and evaluates directories. The methods raise ProgramUnusable if OPA is missing."""
+    """Checks and evaluates directories. The methods raise ToolUnusable if OPA is missing."""
 
     def __init__(self, cli: OpaCli) -> None:
         self._cli = cli

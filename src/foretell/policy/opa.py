@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from foretell.errors import InvalidRequest, Problem, ProgramUnusable
+from foretell.errors import InvalidRequest, Problem, ToolUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.conftest_rules import ConftestRules
@@ -29,7 +29,7 @@ from foretell.policy.runtime import (
 )
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.process import Limits, ProcessError
-from foretell.system.programs import Programs
+from foretell.system.toolchain import Toolchain
 
 _MAX_CACHED_RULES: Final = 1_000
 
@@ -50,10 +50,10 @@ class Opa:
     """
 
     def __init__(
-        self, programs: Programs, limits: Limits = LIMITS, *, has_plugins: bool = False
+        self, toolchain: Toolchain, limits: Limits = LIMITS, *, has_plugins: bool = False
     ) -> None:
         self._has_plugins = has_plugins
-        self._cli = OpaCli(programs, limits)
+        self._cli = OpaCli(toolchain, limits)
         self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
         self._failed_sources: set[str] = set()
@@ -79,7 +79,7 @@ class Opa:
     async def inspect(self, rego: str) -> Inspection:
         """Compile a rule and check it for mistakes, such as a misspelled field of `input`.
 
-        Raises ProgramUnusable if OPA is missing.
+        Raises ToolUnusable if OPA is missing.
         """
         try:
             return await self._inspections.get_or_create(rego, lambda: self._inspect(rego))
@@ -103,7 +103,7 @@ class Opa:
         """Compile a module that may import the modules in `dependencies`.
 
         Raises EvaluationFailed if the module has errors, ProcessError if OPA fails to run, and
-        ProgramUnusable if OPA is missing.
+        ToolUnusable if OPA is missing.
         """
         modules = {"module.rego": rego, **assign_file_names(dependencies)}
         parse = 'rego.parse_module("module.rego", input)'
@@ -138,7 +138,7 @@ class Opa:
             results = await self._evaluate_rules(rules, document)
         except ValueError as error:
             return make_errored_verdicts(rules, f"the policy input isn't valid JSON: {error}")
-        except ProgramUnusable as error:
+        except ToolUnusable as error:
             return make_errored_verdicts(rules, error.message)
         return tuple(result.make_verdict(rule) for result, rule in zip(results, rules, strict=True))
 

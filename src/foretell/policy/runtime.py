@@ -17,9 +17,9 @@ from typing import Any, Final
 from foretell.errors import ForetellError
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
-from foretell.system.program_log import explain_programs
-from foretell.system.programs import OPA, Programs
 from foretell.system.scratch import get_scratch_folder
+from foretell.system.tool_log import explain_tools
+from foretell.system.toolchain import OPA, Toolchain
 
 LIMITS: Final = Limits(
     timeout=timedelta(seconds=5),
@@ -137,8 +137,8 @@ _NATIVE: Final = Dialect()
 class OpaCli:
     """The `opa` executable, 1.0 or newer. It's found, or downloaded, for the first query."""
 
-    def __init__(self, programs: Programs, limits: Limits) -> None:
-        self._programs, self._limits = programs, limits
+    def __init__(self, toolchain: Toolchain, limits: Limits) -> None:
+        self._toolchain, self._limits = toolchain, limits
         self._semaphore = asyncio.Semaphore(_MAX_PROCESSES)
         self._cache = MemoryCache()
 
@@ -148,9 +148,9 @@ class OpaCli:
         """Return the query's values, or an empty list if it is undefined.
 
         `modules` are Rego sources by file name. Raises EvaluationFailed, ProcessError if OPA
-        exceeds a limit, and ProgramUnusable if it's missing.
+        exceeds a limit, and ToolUnusable if it's missing.
         """
-        path = await self._programs.find(OPA)
+        path = await self._toolchain.find(OPA)
         capabilities = await self._cache.get_or_create(
             f"{path} {dialect.is_v0}", lambda: self._read_capabilities(path, dialect)
         )
@@ -174,12 +174,12 @@ class OpaCli:
         self, arguments: Sequence[str], files: Mapping[str, str], stdin: str = ""
     ) -> Any:
         """Run OPA in a directory that contains `files`, and return its JSON output."""
-        argv = [str(await self._programs.find(OPA)), *arguments]
+        argv = [str(await self._toolchain.find(OPA)), *arguments]
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
                 for name, text in files.items():
                     Path(folder, name).write_text(text, encoding="utf-8")
-                with explain_programs("to evaluate a rule"):
+                with explain_tools("to evaluate a rule"):
                     completed = await run(
                         argv,
                         limits=self._limits,
@@ -201,7 +201,7 @@ class OpaCli:
     async def _read_capabilities(self, path: Path, dialect: Dialect) -> str:
         """Return OPA's capabilities as JSON. `allow_net` is empty, so OPA can't fetch schemas."""
         argv = [str(path), "capabilities", "--current", *dialect.syntax_options]
-        with explain_programs("to find out what rules may call"):
+        with explain_tools("to find out what rules may call"):
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
         try:
             capabilities = json.loads(completed.stdout)

@@ -471,7 +471,7 @@ class ResultContentDocument(Document, kw_only=True):
 def encode(document: Any) -> bytes:
     """Return a document, or plain values, as UTF-8 JSON.
 
-    A lone surrogate, which a program may print in invalid output, becomes U+FFFD.
+    A lone surrogate, which a tool may print in invalid output, becomes U+FFFD.
     """
     try:
         return msgspec.json.encode(document)

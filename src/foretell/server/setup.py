@@ -89,7 +89,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
             Registry(tools) as agents,
             open_github(settings, store.rate_limiter, store.clock, record_github_failure) as github,
         ):
-            validator = Opa(tools.programs, has_plugins=has_plugin_agents())
+            validator = Opa(tools.toolchain, has_plugins=has_plugin_agents())
             runner = make_runner(settings, tools, agents, validator)
             tasks = Tasks(
                 store=store,

@@ -12,7 +12,7 @@ T = TypeVar("T")
 class AgentSettings:
     """The settings that an agent can read.
 
-    `trusted` is true only on a person's own machine. There, an agent may read files, run programs
+    `trusted` is true only on a person's own machine. There, an agent may read files, run tools
     and connect to servers as that person may. On a server, an agent may only use what the lists in
     the settings allow, and an empty list allows nothing. A CI job (`in_pipeline`) trusts the files
     of a pull request as little as a server does, but it trusts the target branch's inventory.

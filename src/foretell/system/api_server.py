@@ -21,9 +21,9 @@ from foretell.errors import ForetellError, Unavailable
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, run
-from foretell.system.programs import ETCD, KUBE_APISERVER, Programs
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.scratch import get_scratch_folder
+from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from foretell.text.versions import KUBE_VERSION, read_minor_version
 
 if TYPE_CHECKING:
@@ -75,14 +75,14 @@ _BETA_OPTIONS: Final = ("--feature-gates=AllBeta=true", "--runtime-config=api/be
 
 
 class CannotStart(Unavailable):
-    """The programs are missing, or don't start. No manifest has reached them."""
+    """The tools are missing, or don't start. No manifest has reached them."""
 
 
-def make_etcd_command(program: Path) -> list[str]:
+def make_etcd_command(tool: Path) -> list[str]:
     """Return the command for an etcd that keeps its data and its socket in its working folder."""
     peer_url = "unix://etcd-peer:0"
     return [
-        str(program),
+        str(tool),
         "--data-dir=etcd",
         f"--listen-client-urls={_ETCD_URL}",
         f"--advertise-client-urls={_ETCD_URL}",
@@ -93,13 +93,13 @@ def make_etcd_command(program: Path) -> list[str]:
     ]
 
 
-def prepare_api_server(program: Path, folder: Path, port: int, user: str, token: str) -> list[str]:
+def prepare_api_server(tool: Path, folder: Path, port: int, user: str, token: str) -> list[str]:
     """Make `user` an administrator, and return the command to run in `folder`, next to etcd."""
     tokens = folder / "tokens.csv"
     tokens.touch(0o600)
     tokens.write_text(f"{token},{user},{user},system:masters\n")
     return [
-        str(program),
+        str(tool),
         f"--etcd-servers={_ETCD_URL}",
         "--bind-address=127.0.0.1",
         "--advertise-address=127.0.0.1",
@@ -138,10 +138,10 @@ class ApiServers:
     `results` is a cache for what users found out. `catalog` has schemas in place of missing CRDs.
     """
 
-    def __init__(self, programs: Programs, crd_schemas: str | None = None) -> None:
+    def __init__(self, toolchain: Toolchain, crd_schemas: str | None = None) -> None:
         self.catalog = SchemaCatalog(crd_schemas) if crd_schemas else None
         self.results = MemoryCache(max_results=4096)
-        self._programs = programs
+        self._toolchain = toolchain
         self._lock = asyncio.Lock()
         self._running: dict[Path, tuple[ApiServer, AsyncExitStack]] = {}
         self._failures: dict[Path, tuple[float, str]] = {}
@@ -156,12 +156,12 @@ class ApiServers:
         async with self._lock:
             try:
                 variant = f"1.{read_minor_version(kube_version)}"
-                program = await self._programs.find(KUBE_APISERVER, variant)
-                if program not in self._running:
-                    await self._start(program, await self._programs.find(ETCD))
+                tool = await self._toolchain.find(KUBE_APISERVER, variant)
+                if tool not in self._running:
+                    await self._start(tool, await self._toolchain.find(ETCD))
             except ForetellError as error:
                 raise CannotStart(error.message) from error
-            server, _ = self._running[program]
+            server, _ = self._running[tool]
             try:
                 yield server
             except BaseException:
@@ -172,7 +172,7 @@ class ApiServers:
                     self._idle_timer.cancel()
                 self._idle_timer = asyncio.create_task(self._stop_when_idle())
                 if not server.is_reusable:
-                    await self._stop(program)
+                    await self._stop(tool)
 
     async def aclose(self) -> None:
         """Stop all servers, and delete their data."""
@@ -186,38 +186,38 @@ class ApiServers:
             await self._stop_all()
 
     async def _stop_all(self) -> None:
-        for program in list(self._running):
-            await self._stop(program)
+        for tool in list(self._running):
+            await self._stop(tool)
 
-    async def _start(self, program: Path, etcd: Path) -> None:
+    async def _start(self, tool: Path, etcd: Path) -> None:
         if len(self._running) >= _MAX_RUNNING:
             await self._stop(next(iter(self._running)))
-        retry_at, reason = self._failures.get(program, (0.0, ""))
+        retry_at, reason = self._failures.get(tool, (0.0, ""))
         for options in (_BETA_OPTIONS, ()) if monotonic() >= retry_at else ():
             stack = AsyncExitStack()
             try:
-                server = await stack.enter_async_context(_serve(program, etcd, options))
+                server = await stack.enter_async_context(_serve(tool, etcd, options))
             except ForetellError as error:
                 reason = error.message
-                self._failures[program] = monotonic() + _RETRY_SECONDS, reason
+                self._failures[tool] = monotonic() + _RETRY_SECONDS, reason
             else:
-                self._running[program] = server, stack
-                self._failures.pop(program, None)
+                self._running[tool] = server, stack
+                self._failures.pop(tool, None)
                 return
         raise Unavailable(reason)
 
-    async def _stop(self, program: Path) -> None:
-        if running := self._running.pop(program, None):
+    async def _stop(self, tool: Path) -> None:
+        if running := self._running.pop(tool, None):
             await running[1].aclose()
 
 
 @asynccontextmanager
-async def _serve(program: Path, etcd: Path, options: Sequence[str]) -> AsyncIterator[ApiServer]:
+async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterator[ApiServer]:
     async with AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_folder())))
         port, token = _find_free_port(), secrets.token_urlsafe()
         server = [
-            *prepare_api_server(program, folder, port, "foretell", token),
+            *prepare_api_server(tool, folder, port, "foretell", token),
             *_PRIVATE_OPTIONS,
             *options,
         ]

@@ -18,7 +18,7 @@ class ChildProcess:
 
     `stdin`, `stdout` and `stderr` are file descriptors, or constants of `subprocess`. For `PIPE`,
     the attribute of that name is our end of the pipe, which the caller has to close. Raises OSError
-    if the program can't be started.
+    if the tool can't be started.
     """
 
     def __init__(  # noqa: PLR0913 - those of Popen

@@ -36,7 +36,7 @@ else:
 _MAX_BYTES: Final = 512 * 1024**2
 _TIMEOUT: Final = timedelta(minutes=15)
 _NAME: Final = re.compile(r"[\w-]+")
-_INVALID_CHANNEL: Final = "FORETELL_PROGRAM_CHANNEL: expected a name or an http(s) URL"
+_INVALID_CHANNEL: Final = "FORETELL_TOOL_CHANNEL: expected a name or an http(s) URL"
 _URL: Final = re.compile(r"\b\w++://\S+")
 
 

@@ -1,4 +1,4 @@
-"""Hide other processes, and some files, from a program that runs untrusted code.
+"""Hide other processes, and some files, from a tool that runs untrusted code.
 
 This needs Linux 5.12 with user namespaces. `confinement_child.py` sets them up.
 """
@@ -15,14 +15,14 @@ _SCRIPT: Final = str(Path(__file__).with_name("confinement_child.py"))
 
 @dataclass(frozen=True, slots=True)
 class Confinement:
-    """What a program can do with files. It sees no process but its own, and has no privileges.
+    """What a tool can do with files. It sees no process but its own, and has no privileges.
 
     The entry for the nearest parent of a file applies, and a path in two lists gets the stricter
     access. Without an entry, a file is `writable`, as far as its permissions allow. `hidden` files
     and folders look empty. `visible` ones are exceptions to that, and read-only. In each
     pair of `replaced`, the first folder shows the content of the second one.
 
-    All paths must be real paths: the program doesn't start if one has a link. It can't rename any
+    All paths must be real paths: the tool doesn't start if one has a link. It can't rename any
     of them, nor their parents. `work` is the folder that Foretell uses too, see `links.py`.
     """
 

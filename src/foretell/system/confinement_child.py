@@ -1,7 +1,7 @@
-"""Run a program in its own user, mount and PID namespaces: `… ACCESS:PATH … -- PROGRAM ARGUMENT …`.
+"""Run a tool in its own user, mount and PID namespaces: `… ACCESS:PATH … -- TOOL ARGUMENT …`.
 
-This script stays outside of the PID namespace. It passes stop signals to the program, and ends as
-the program does. To start fast, it imports little. Sources: user_namespaces(7), pid_namespaces(7)
+This script stays outside of the PID namespace. It passes stop signals to the tool, and ends as
+the tool does. To start fast, it imports little. Sources: user_namespaces(7), pid_namespaces(7)
 and mount_setattr(2).
 """
 
@@ -38,7 +38,7 @@ def _enter_namespaces() -> None:
     for name, text in files.items():
         with open(f"/proc/self/{name}", "w") as file:
             file.write(text)
-    # In namespaces of its own, the program could drop our mount points, and then rename them.
+    # In namespaces of its own, the tool could drop our mount points, and then rename them.
     with open("/proc/sys/user/max_user_namespaces", "w") as file:
         file.write("0")
     _call("mount", None, b"/", None, _MS_REC | _MS_PRIVATE, None)
@@ -121,8 +121,8 @@ def _start_init() -> int:
     os._exit(0)
 
 
-def _exec_program(argv: list[str], folder: str) -> None:
-    """Replace this process with the program, which can't undo the mounts."""
+def _exec_tool(argv: list[str], folder: str) -> None:
+    """Replace this process with the tool, which can't undo the mounts."""
     _call("mount", b"proc", b"/proc", b"proc", _MS_RDONLY | _MS_NOSUID_NODEV_NOEXEC, None)
     os.chdir(folder)  # only now, or it would lead to the files below the mounts
     with open("/proc/sys/kernel/cap_last_cap") as file:
@@ -137,13 +137,13 @@ def _exec_program(argv: list[str], folder: str) -> None:
     os.execv(argv[0], argv)
 
 
-def _wait_for(program: int) -> int:
-    """Pass on stop signals until the program ends. Return its exit code, negative for a signal."""
+def _wait_for(tool: int) -> int:
+    """Pass on stop signals until the tool ends. Return its exit code, negative for a signal."""
     while True:
         number = signal.sigwait({*_STOP_SIGNALS, signal.SIGCHLD})
         if number in _STOP_SIGNALS:
-            os.kill(program, number)
-        elif (result := os.waitpid(program, os.WNOHANG))[0]:
+            os.kill(tool, number)
+        elif (result := os.waitpid(tool, os.WNOHANG))[0]:
             return os.waitstatus_to_exitcode(result[1])
 
 
@@ -155,9 +155,9 @@ def _main(arguments: list[str]) -> None:
     _enter_namespaces()
     _mount(list(map(os.fsencode, arguments[:separator])))
     init = _start_init()
-    if not (program := os.fork()):
-        _exec_program(arguments[separator + 1 :], folder)
-    code = _wait_for(program)
+    if not (tool := os.fork()):
+        _exec_tool(arguments[separator + 1 :], folder)
+    code = _wait_for(tool)
     os.kill(init, signal.SIGKILL)
     os.waitpid(init, 0)
     if code < 0:
@@ -170,4 +170,4 @@ if __name__ == "__main__":
     try:
         _main(sys.argv[1:])
     except OSError as error:
-        sys.exit(f"Error: cannot run the program in isolation: {error}")
+        sys.exit(f"Error: cannot run the tool in isolation: {error}")

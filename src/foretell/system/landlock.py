@@ -1,4 +1,4 @@
-"""Run a program that follows hostile instructions, and see which files it opens. Linux only.
+"""Run a tool that follows hostile instructions, and see which files it opens. Linux only.
 
 Unlike `confinement.py`, this allows only what is listed, and needs no user namespaces.
 """
@@ -34,16 +34,16 @@ def can_confine() -> bool:
 def confine(
     argv: Sequence[str], *, read: Iterable[Path], scratch: Iterable[Path], execute: Iterable[Path]
 ) -> list[str]:
-    """Wrap `argv` so that it can use only these folders and programs, and can open no socket.
+    """Wrap `argv` so that it can use only these folders and tools, and can open no socket.
 
     It can't write files. In `scratch`, it can create and remove folders. Links don't lead out of
     the folders, but it can still find out whether a path exists.
 
-    The programs can't use shared libraries. Even so, some need the system's loader, which can start
+    The tools can't use shared libraries. Even so, some need the system's loader, which can start
     any executable that it can read. So `read` must have no file that starts with `ELF_MAGIC`.
     """
-    programs = [argv[0], *execute, *filter(os.path.exists, _LOADERS)]
-    rules = {"read": [*read], "scratch": [*scratch], "execute": programs}
+    tools = [argv[0], *execute, *filter(os.path.exists, _LOADERS)]
+    rules = {"read": [*read], "scratch": [*scratch], "execute": tools}
     script = landlock_child.__file__
     return [sys.executable, "-I", "-S", script, json.dumps(rules, default=str), *argv]
 

@@ -11,7 +11,7 @@ from structlog.dev import Column, ConsoleRenderer, plain_traceback
 from structlog.typing import EventDict, ExcInfo, Processor
 
 from foretell.secrets.masking import Secrets
-from foretell.system import program_log
+from foretell.system import tool_log
 from foretell.system.settings import Settings
 from foretell.text.invisible import escape_invisible
 
@@ -23,11 +23,11 @@ class _ForwardingHandler(logging.Handler):
         structlog.get_logger().log(record.levelno, record.msg, **record.__dict__["fields"])
 
 
-def forward_program_log(level: int) -> None:
-    """Pass the list of programs on to structlog, if the level is `logging.DEBUG`."""
-    program_log.LOGGER.setLevel(level)
-    program_log.LOGGER.handlers = [_ForwardingHandler()]
-    program_log.LOGGER.propagate = False
+def forward_tool_log(level: int) -> None:
+    """Pass the list of tools on to structlog, if the level is `logging.DEBUG`."""
+    tool_log.LOGGER.setLevel(level)
+    tool_log.LOGGER.handlers = [_ForwardingHandler()]
+    tool_log.LOGGER.propagate = False
 
 
 def configure_logging(settings: Settings, renderer: Processor | None = None) -> None:
@@ -37,7 +37,7 @@ def configure_logging(settings: Settings, renderer: Processor | None = None) -> 
     """
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     logging.basicConfig(stream=sys.stderr, level=max(level, logging.WARNING), format="%(message)s")
-    forward_program_log(level)
+    forward_tool_log(level)
     # The pool warns about each connection that the store closes.
     logging.getLogger("psycopg.pool").setLevel(logging.ERROR)
     secrets = Secrets(values=settings.list_secrets())

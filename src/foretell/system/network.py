@@ -1,6 +1,6 @@
 """Connect only to allowed servers: public ones, and private ones in FORETELL_PRIVATE_HOSTS.
 
-A name is resolved once, and the connection goes to the address that was checked. Programs such as
+A name is resolved once, and the connection goes to the address that was checked. Tools such as
 git and helm connect through a proxy that does the same for every server, even after a redirect.
 """
 
@@ -125,9 +125,9 @@ class Network:
         cwd: Path | None = None,
         stdin: bytes | None = None,
     ) -> CompletedProcess:
-        """Run a program that uses HTTP, and let it connect only to allowed servers.
+        """Run a tool that uses HTTP, and let it connect only to allowed servers.
 
-        Same as `process.run`, but if the program failed because a server isn't allowed or can't be
+        Same as `process.run`, but if the tool failed because a server isn't allowed or can't be
         found, it raises InvalidRequest or Unavailable.
         """
         if self.private_hosts is None:
@@ -176,7 +176,7 @@ def _parse_networks(hosts: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddr
 
 @dataclass(frozen=True, slots=True)
 class _Proxy:
-    """A SOCKS5 proxy (RFC 1928) for one program. `errors` has the blocked and unknown hosts."""
+    """A SOCKS5 proxy (RFC 1928) for one tool. `errors` has the blocked and unknown hosts."""
 
     network: Network
     port: int = 0

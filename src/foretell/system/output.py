@@ -1,4 +1,4 @@
-"""Quote the output of programs in messages."""
+"""Quote the output of tools in messages."""
 
 from typing import Final
 
@@ -9,7 +9,7 @@ _MAX_LENGTH_TO_MASK: Final = 100_000
 
 
 def tail(output: bytes | str, limit: int = 2000) -> str:
-    """Return the end of a program's output, where its error usually is, with credentials masked.
+    """Return the end of a tool's output, where its error usually is, with credentials masked.
 
     Keeps up to `limit` characters, and cuts at a line break if possible. The text is masked before
     it's cut, because half of a token wouldn't be recognized.

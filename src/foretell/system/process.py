@@ -1,4 +1,4 @@
-"""Run a program as a child process: an argument list, limits, no shell, no inherited secrets.
+"""Run a tool as a child process: an argument list, limits, no shell, no inherited secrets.
 
 Each child runs in its own session (setsid). If it exceeds a limit, or the call is canceled or
 fails, we can therefore kill it together with all processes that it started. Where /proc exists, we
@@ -30,8 +30,8 @@ from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
 from foretell.system.links import disable_links, restore_links
-from foretell.system.program_log import describe_command, log_program, report_activity
 from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
+from foretell.system.tool_log import describe_command, log_tool, report_activity
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -39,7 +39,7 @@ _MEMORY_POLL_SECONDS: Final = 0.1
 _POLLS_PER_FULL_SCAN: Final = 10
 """Every tenth memory poll scans all processes of the machine. That's slower, but finds orphans."""
 _DRAIN_SECONDS: Final = 2.0
-"""How long to wait for the end of the output after the program has ended."""
+"""How long to wait for the end of the output after the tool has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
 _FATAL_SIGNALS: Final = {
@@ -53,7 +53,7 @@ _EXHAUSTED: Final = re.compile(
     rb"|^fatal error: newosproc"
     rb"|^runtime/cgo: pthread_create failed|: (?:no space left on device|too many open files)$"
 )
-"""A program in Go ends with such a message, and with an ordinary exit code."""
+"""A Go program ends with such a message, and with an ordinary exit code."""
 # The system calls 444 to 446 are landlock_create_ruleset, landlock_add_rule and
 # landlock_restrict_self. Option 38 of prctl is PR_SET_NO_NEW_PRIVS.
 _SET_LIMITS_AND_EXEC: Final = """
@@ -82,7 +82,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 
 class ProcessError(ForetellError):
-    """A child was stopped, or never started. The message names the program, not its arguments."""
+    """A child was stopped, or never started. The message names the tool, not its arguments."""
 
 
 class TimedOut(ProcessError, MachineFailure):
@@ -104,7 +104,7 @@ class OutputTooLarge(ProcessError):
 
 
 class ExecutableNotFound(ProcessError, MachineFailure):
-    """The program isn't on PATH, or can't be executed."""
+    """The tool isn't on PATH, or can't be executed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,11 +169,11 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     supervisor: Supervisor | None = None,
     name: str = "",
 ) -> CompletedProcess:
-    """Run a program to completion. Its environment is only `env`, PATH, LANG and OWNER_ENV_VAR.
+    """Run a tool to completion. Its environment is only `env`, PATH, LANG and OWNER_ENV_VAR.
 
     Without `cwd`, it starts in the scratch folder, so paths in `argv` must be absolute. Our own
-    working directory can be the checkout of a pull request, and programs load code and
-    configuration from theirs. If `argv` starts with a wrapper, `name` is the program for the log.
+    working directory can be the checkout of a pull request, and tools load code and
+    configuration from theirs. If `argv` starts with a wrapper, `name` is the tool for the log.
 
     Raises ExecutableNotFound, TimedOut, Killed, MemoryExceeded and OutputTooLarge. A nonzero exit
     code doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
@@ -191,12 +191,12 @@ async def run(  # noqa: PLR0913 - all but two have defaults
         with report_activity(name):
             return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
     finally:
-        log_program(name, monotonic() - started)
+        log_tool(name, monotonic() - started)
         await _change_links(disable_links, work)
 
 
 async def _change_links(change: Callable[[Path], None], work: Path | None) -> None:
-    """Change the links in a confined program's folder. If that fails, take the folder away."""
+    """Change the links in a confined tool's folder. If that fails, take the folder away."""
     if work is None:
         return
     try:
@@ -215,7 +215,7 @@ def search_path(name: str, environ: Mapping[str, str] = os.environ) -> Path | No
 
 
 def _get_absolute_search_path(environ: Mapping[str, str]) -> str:
-    """Return PATH without empty and relative entries, which would find programs in a checkout."""
+    """Return PATH without empty and relative entries, which would find tools in a checkout."""
     return os.pathsep.join(filter(os.path.isabs, os.get_exec_path(environ)))
 
 
@@ -272,11 +272,11 @@ def describe_network_isolation() -> str:
     """Describe how child processes are isolated from the network, for messages."""
     if _find_unshare_prefix():
         return "unshare (user and network namespaces)"
-    return "none (unshare -Urn doesn't work here, so programs can access the network)"
+    return "none (unshare -Urn doesn't work here, so tools can access the network)"
 
 
 class _Child:
-    """One run of a program."""
+    """One run of a tool."""
 
     def __init__(self, executable: str, limits: Limits, supervisor: Supervisor | None) -> None:
         self.name = os.path.basename(executable)

@@ -146,7 +146,7 @@ class Reads:
         return files
 
     def add_possible_inputs(self, pattern: str) -> None:
-        """Record the files that an unknown program may read if it starts at `pattern`.
+        """Record the files that an unknown tool may read if it starts at `pattern`.
 
         These are the files below that path, and the paths that they link to or name as `../…`,
         recursively. A variable or a wildcard in `pattern` matches the rest of any path.

@@ -79,8 +79,8 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
 
 
 @contextmanager
-def make_program_tmp_dir() -> Iterator[Path]:
-    """Yield a program's TMPDIR. Its path is short, because sockets allow only 103 bytes."""
+def make_tool_tmp_dir() -> Iterator[Path]:
+    """Yield a tool's TMPDIR. Its path is short, because sockets allow only 103 bytes."""
     folder = Path(tempfile.mkdtemp(prefix="", dir=get_scratch_folder()))
     try:
         yield folder

@@ -91,7 +91,7 @@ def _resolve(path: str) -> Path:
 def safe_join_tree(root: Path, relative: str) -> Path:
     """Like `safe_join`, but also reject symlinks below the path that lead outside `root`.
 
-    Call it before you pass a folder to a program that follows symlinks, such as Helm.
+    Call it before you pass a folder to a tool that follows symlinks, such as Helm.
     """
     top = safe_join(root, relative)
     pending, checked = [top], set[Path]()

@@ -7,10 +7,10 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import AgentRejected, ProgramUnusable
+from foretell.errors import AgentRejected, ToolUnusable
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, ProcessError, run, search_path
-from foretell.system.programs import TERRAGRUNT, Programs
+from foretell.system.toolchain import TERRAGRUNT, Toolchain
 from foretell.terraform.driver import AUTOMATION_ENV, parse_version
 from foretell.terraform.graph.units import Unit
 
@@ -75,11 +75,11 @@ def choose_executable(module: Path, unit: Unit | None) -> str:
     return name if name in EXECUTABLE_NAMES else str(search_path("tofu") or "")
 
 
-async def find_terragrunt(programs: Programs) -> TerraformCli:
+async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
     """Return `terragrunt`. Raises AgentRejected if it's missing, or older than 1.0."""
     try:
-        path = await programs.find(TERRAGRUNT)
-    except ProgramUnusable as error:
+        path = await toolchain.find(TERRAGRUNT)
+    except ToolUnusable as error:
         raise AgentRejected(error.message) from error
     match = _VERSION.search((await _run(path, "--version")).stdout.decode(errors="replace"))
     # Older versions create the state's bucket without being asked.

@@ -41,7 +41,7 @@ _RUNNER_FILES: Final = ("git-credentials-*", "*.sh", "_runner_file_commands")
 
 
 async def can_isolate() -> bool:
-    """Return whether this machine can confine a program. This starts a process."""
+    """Return whether this machine can confine a tool. This starts a process."""
     if platform.system() != "Linux":
         return False
     confinement = Confinement(hidden=(Path("/sys"),), read_only=(Path("/"),))
@@ -90,7 +90,7 @@ def confine_plan(
     hidden = *private, *list_scratch_folders(), *_list_escapes(environment), *_list_job_files()
     return Confinement(
         hidden=_resolve(hidden),
-        read_only=_resolve([Path("/"), *_PYTHON_PREFIXES, *_list_programs(), *needed]),
+        read_only=_resolve([Path("/"), *_PYTHON_PREFIXES, *_list_tools(), *needed]),
         writable=_resolve([work, tmp, *(path for path in outermost if path in folders)]),
         visible=(*_resolve(outermost), *_list_temporary_entries()),
         replaced=tuple(replaced.items()),
@@ -111,8 +111,8 @@ def confine_apply(confinement: Confinement, state_folder: Path | None) -> Confin
 
 
 def create_state_folder(folder: Path, confinement: Confinement | None) -> bool:
-    """Create the folder that a backend names, unless it's private or for programs."""
-    if is_inside_any(folder, [*(confinement.hidden if confinement else ()), *_list_programs()]):
+    """Create the folder that a backend names, unless it's private or for tools."""
+    if is_inside_any(folder, [*(confinement.hidden if confinement else ()), *_list_tools()]):
         return False
     with suppress(OSError):  # Terraform says that it's missing
         folder.mkdir(parents=True, exist_ok=True)
@@ -126,11 +126,11 @@ def allow_writing(confinement: Confinement, folders: Sequence[Path]) -> Confinem
 
 
 def _select_writable(folders: Iterable[Path]) -> list[Path]:
-    """Return the folders that are apart from the programs that Foretell and the job run later."""
-    programs = _list_programs()
-    guarded = *programs, Path.home(), *_list_paths([os.environ.get("RUNNER_TEMP", "")])
+    """Return the folders that are apart from the tools that Foretell and the job run later."""
+    tools = _list_tools()
+    guarded = *tools, Path.home(), *_list_paths([os.environ.get("RUNNER_TEMP", "")])
     around = {up for path in (*guarded, *_resolve(guarded)) for up in (path, *path.parents)}
-    inside = set(_resolve(programs))
+    inside = set(_resolve(tools))
     return [
         folder
         for folder in filter(os.path.isdir, folders)
@@ -138,8 +138,8 @@ def _select_writable(folders: Iterable[Path]) -> list[Path]:
     ]
 
 
-def _list_programs() -> list[Path]:
-    """Return the folders of Foretell's own code, and of programs such as git and OPA."""
+def _list_tools() -> list[Path]:
+    """Return the folders of Foretell's own code, and of tools such as git and OPA."""
     python = [prefix / name for prefix in _PYTHON_PREFIXES for name in ("bin", "lib")]
     searched = _list_paths([*os.get_exec_path(), *(set(sys.path) - {os.getcwd()})])
     return [*python, *searched, Path(__file__).parents[1]]

@@ -31,9 +31,9 @@ from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import SystemClock
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.programs import Programs
 from foretell.system.sandbox import CopyingIsolation
 from foretell.system.settings import Settings, make_agent_settings
+from foretell.system.toolchain import Toolchain
 
 T = TypeVar("T")
 MAX_CALLS = 100
@@ -88,7 +88,7 @@ async def agent_tools(
             templates=templates,
             cache=MemoryCache(),
             isolation=CopyingIsolation(),
-            programs=Programs(settings),
+            toolchain=Toolchain(settings),
             rate_limiter=FakeRateLimiter(),
             secret_key=b"a key of this test installation, 40 bytes",
             settings=make_agent_settings(settings, trusted=trusted),

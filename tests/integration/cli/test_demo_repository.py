@@ -10,8 +10,8 @@ from foretell.cli.demo.server import add_repository_fields
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
 from foretell.system.git import Checkouts
-from foretell.system.programs import read_pins
 from foretell.system.settings import Settings
+from foretell.system.toolchain import read_pins
 
 
 async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Errors that `foretell inventory validate` finds with the help of other programs."""
+"""Errors that `foretell inventory validate` finds with the help of other tools."""
 
 from pathlib import Path
 

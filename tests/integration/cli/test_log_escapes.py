@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-PROGRAM = r"""
+TOOL = r"""
 import structlog
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings
@@ -18,5 +18,5 @@ structlog.get_logger().info("request", path="/\x1b[2J\u202e")
 @pytest.mark.slow
 def test_control_characters_are_escaped() -> None:
     """Runs in a child process, because the configuration of the log is global."""
-    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, check=True)
+    result = subprocess.run([sys.executable, "-c", TOOL], capture_output=True, check=True)
     assert rb"path='/\\u001b[2J\\u202e'" in result.stderr

@@ -25,8 +25,8 @@ def pod(tmp_path: Path, capfd) -> FakePod:
 def write_runtime(pod: FakePod, **commands: str) -> None:
     """Write a runtime that records its arguments, and runs shell code for some commands."""
     cases = "".join(f"{name.replace('_', '-')}) {code};;\n" for name, code in commands.items())
-    pod.program.write_text(f'#!/bin/sh\necho "$*" >> ../../calls\ncase $1 in\n{cases}esac\n')
-    pod.program.chmod(0o700)
+    pod.tool.write_text(f'#!/bin/sh\necho "$*" >> ../../calls\ncase $1 in\n{cases}esac\n')
+    pod.tool.chmod(0o700)
 
 
 def make_echo(plan: object) -> str:
@@ -99,7 +99,7 @@ def test_wrong_usage_exits_with_2_and_leaves_a_result(tmp_path: Path, flags: str
 
 def test_a_result_that_cannot_be_written_is_a_failure(pod: FakePod, capfd) -> None:
     paths = [f"--{name}={pod.folder / name}" for name in ("module", "config", "workdir")]
-    arguments = ["runner", "--op=refresh", f"--bin={pod.program}", *paths]
+    arguments = ["runner", "--op=refresh", f"--bin={pod.tool}", *paths]
     assert run([*arguments, f"--result={pod.folder / 'result'}"]) == 0
     assert run([*arguments, f"--result={pod.folder}"]) == 1
     assert "Cannot write the result" in capfd.readouterr().err
@@ -107,7 +107,7 @@ def test_a_result_that_cannot_be_written_is_a_failure(pod: FakePod, capfd) -> No
 
 def test_the_runtime_may_have_a_relative_path(pod: FakePod, monkeypatch) -> None:
     monkeypatch.chdir(pod.folder / "module")
-    pod.program = Path("../runtime")
+    pod.tool = Path("../runtime")
     assert pod.run("refresh").error is None
 
 

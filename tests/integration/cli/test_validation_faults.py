@@ -19,7 +19,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name in ("FORETELL_CACHE_DIR", "KUBEBUILDER_ASSETS", "PATH"):
         monkeypatch.setenv(name, str(tmp_path))
-    monkeypatch.setenv("FORETELL_DOWNLOAD_PROGRAMS", "false")
+    monkeypatch.setenv("FORETELL_DOWNLOAD_TOOLS", "false")
     monkeypatch.delenv("FORETELL_VALIDATE_OBJECTS")
     for name in ("old", "new"):
         Path(name).write_text(manifest("ConfigMap", "settings", data={"mode": name}))
@@ -31,7 +31,7 @@ def diff(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str]
     return code, "\n".join(f"{item['severity']} {item['message']}" for item in findings)
 
 
-def test_missing_programs_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_tools_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
     code, text = diff(capsys, "old", "new")
     assert code == 0
     assert text.startswith(f"note {NOT_VALIDATED}, because kube-apiserver not found")

@@ -495,7 +495,7 @@ def test_only_its_own_kind_or_type_makes_a_component_or_a_library(discover: Disc
     assert list_paths(discover(files)) == ["dapr", "web"]
 
 
-def test_jsonnet_programs_with_kubernetes_objects_are_targets(discover: Discover) -> None:
+def test_jsonnet_tools_with_kubernetes_objects_are_targets(discover: Discover) -> None:
     files = {
         **CHART,
         "chartfile.yaml": "",

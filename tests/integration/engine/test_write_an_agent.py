@@ -24,12 +24,12 @@ OBJECTS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {tag: %
 
 @pytest.fixture
 def agent_class(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """Run the agent of the page, with a stand-in for the program `kustomize`."""
-    program = tmp_path / "bin" / "kustomize"
-    program.parent.mkdir()
-    program.write_text(KUSTOMIZE)
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{program.parent}{os.pathsep}{os.environ['PATH']}")
+    """Run the agent of the page, with a stand-in for the tool `kustomize`."""
+    tool = tmp_path / "bin" / "kustomize"
+    tool.parent.mkdir()
+    tool.write_text(KUSTOMIZE)
+    tool.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tool.parent}{os.pathsep}{os.environ['PATH']}")
     example = read_code_block("guides/python.md", "class OverlayAgent")
     names: dict[str, Any] = {"__name__": "example"}
     exec(compile(example, str(PAGE), "exec"), names)
@@ -56,7 +56,7 @@ async def test_the_example_compares_two_overlays(agent_class: Any, tmp_path: Pat
     assert "+  tag: v2" in change.diff
 
 
-async def test_an_error_of_the_program_is_an_error(agent_class: Any, tmp_path: Path) -> None:
+async def test_an_error_of_the_tool_is_an_error(agent_class: Any, tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     context = make_context(
         "overlay", current=None, proposed=make_side({"path": str(tmp_path / "empty")})

@@ -2,19 +2,19 @@
 
 import pytest
 
-from foretell.system.programs import HELM, KUSTOMIZE
+from foretell.system.toolchain import HELM, KUSTOMIZE
 from tests.support.everyday.plans import make_shop
 from tests.support.everyday.table import SHORT_PART, check_cell
-from tests.support.tools.downloads import find_program
+from tests.support.tools.downloads import find_tool
 
 
 @pytest.fixture
-def _programs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FORETELL_HELM", str(find_program(HELM)))
-    monkeypatch.setenv("FORETELL_KUSTOMIZE", str(find_program(KUSTOMIZE)))
+def _tools(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FORETELL_HELM", str(find_tool(HELM)))
+    monkeypatch.setenv("FORETELL_KUSTOMIZE", str(find_tool(KUSTOMIZE)))
 
 
-@pytest.mark.usefixtures("_programs")
+@pytest.mark.usefixtures("_tools")
 @pytest.mark.parametrize(("edit", "route"), SHORT_PART)
 async def test_everyday_edit(
     database: str, edit: str, route: str, tmp_path, monkeypatch, capsys

@@ -11,7 +11,7 @@ from tests.support.tools.downloads import make_opa
 
 
 @pytest.fixture
-async def harness(database: str, opa_program: Path) -> AsyncIterator[PolicyHarness]:
+async def harness(database: str, opa_tool: Path) -> AsyncIterator[PolicyHarness]:
     store = await open_store(database)
-    yield PolicyHarness(store, database, make_opa(opa_program))
+    yield PolicyHarness(store, database, make_opa(opa_tool))
     await store.close()

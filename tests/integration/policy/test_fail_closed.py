@@ -38,7 +38,7 @@ class NoVerdictEngine(UnavailableEngine):
         (make_opa(Path("/nonexistent/opa")), "was not found"),
         (NoVerdictEngine(), "did not return a verdict for each rule"),
     ],
-    ids=["missing program", "missing verdict"],
+    ids=["missing tool", "missing verdict"],
 )
 async def test_without_a_working_engine_rules_are_errored(
     harness: PolicyHarness, engine: Validator, cause: str

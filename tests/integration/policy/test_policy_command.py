@@ -7,7 +7,7 @@ import pytest
 from foretell.cli.app import run
 from tests.support.paths import ROOT
 
-pytestmark = pytest.mark.usefixtures("opa_program")
+pytestmark = pytest.mark.usefixtures("opa_tool")
 
 EXAMPLES = ROOT / "examples" / "policies"
 RULE = 'package main\n\ndeny contains "no" if input.environment.name == "production"\n'

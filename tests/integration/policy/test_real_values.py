@@ -32,9 +32,9 @@ KEY = Key(bytes(32))
 
 
 @pytest.fixture
-async def harness(database: str, opa_program: Path) -> AsyncIterator[EngineHarness]:
+async def harness(database: str, opa_tool: Path) -> AsyncIterator[EngineHarness]:
     async with open_harness(database) as new_harness:
-        new_harness.validator = make_opa(opa_program)
+        new_harness.validator = make_opa(opa_tool)
         yield new_harness
 
 

@@ -55,9 +55,9 @@ async def test_a_saved_rule_is_evaluated(harness: PolicyHarness) -> None:
 
 
 async def test_saving_warns_about_a_kind_that_only_a_plugin_could_have(
-    harness: PolicyHarness, opa_program: Path
+    harness: PolicyHarness, opa_tool: Path
 ) -> None:
-    harness.validator = make_opa(opa_program, has_plugins=True)
+    harness.validator = make_opa(opa_tool, has_plugins=True)
     rule = 'package main\ndeny contains "no" if input.manifests.has_changes'
     items = {"deployments": [{"name": "Web"}], "policies": [{"name": "guard", **_make_body(rule)}]}
     await harness.save_inventory(["case"])

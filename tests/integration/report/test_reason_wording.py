@@ -27,8 +27,8 @@ from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.report.diagnostics import explain_diagnostic
-from foretell.system.programs import HELM, KUSTOMIZE
 from foretell.system.settings import Settings, make_settings
+from foretell.system.toolchain import HELM, KUSTOMIZE
 from foretell.terraform.local.schedule import StackSchedule
 from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.plan.plan import ParsedPlan
@@ -53,7 +53,7 @@ from tests.support.kubernetes.gitops import (
     manifest,
 )
 from tests.support.terraform.plan_samples import change, plan
-from tests.support.tools.downloads import find_program
+from tests.support.tools.downloads import find_tool
 
 SNAPSHOTS = GOLDEN / "wording" / "reasons"
 WEB = {"base/web.yaml": DEPLOYMENT}
@@ -435,8 +435,8 @@ CASES = [(reason, name) for reason, scenarios in SCENARIOS.items() for name in s
 @pytest.fixture(scope="module")
 def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
     return make_settings(
-        helm=find_program(HELM),
-        kustomize=find_program(KUSTOMIZE),
+        helm=find_tool(HELM),
+        kustomize=find_tool(KUSTOMIZE),
         cache_dir=tmp_path_factory.mktemp("cache"),
     )
 

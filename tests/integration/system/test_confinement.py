@@ -1,4 +1,4 @@
-"""What a confined program can see and change."""
+"""What a confined tool can see and change."""
 
 import asyncio
 import os
@@ -80,9 +80,7 @@ async def test_a_link_is_never_mounted(tmp_path: Path, work: Path) -> None:
     assert b"copy was replaced with a link" in completed.stderr
 
 
-async def test_links_lead_out_of_the_folder_only_for_the_program(
-    tmp_path: Path, work: Path
-) -> None:
+async def test_links_lead_out_of_the_folder_only_for_the_tool(tmp_path: Path, work: Path) -> None:
     (tmp_path / "key").write_text("outside")
     script = f"""
         echo inside > file; mkdir a; ln -s ../file a/good; ln -s .. a/top; mkfifo pipe
@@ -116,7 +114,7 @@ async def test_no_config_of_git_is_readable(tmp_path: Path, work: Path) -> None:
     assert completed.stdout == b"ran\n"
 
 
-async def test_a_program_sees_only_its_own_processes_and_leaves_none(tmp_path: Path) -> None:
+async def test_a_tool_sees_only_its_own_processes_and_leaves_none(tmp_path: Path) -> None:
     script = "echo /proc/[0-9]*; exec 9> lock; flock 9; setsid sleep 600 > /dev/null 2>&1 &"
     assert (await run_shell(script, Confinement(), tmp_path)).stdout == b"/proc/1 /proc/2\n"
     assert (await run_shell("flock -n lock true", Confinement(), tmp_path)).returncode == 0

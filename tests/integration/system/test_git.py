@@ -289,40 +289,40 @@ async def test_hooks_and_monitors_of_a_repository_do_not_run(
     repository: GitRepository, checkouts: Checkouts, tmp_path: Path
 ) -> None:
     marker = tmp_path / "ran"
-    program = tmp_path / "program"
-    program.write_text(f"#!/bin/sh\ntouch {marker}\n")
-    program.chmod(0o755)
+    tool = tmp_path / "tool"
+    tool.write_text(f"#!/bin/sh\ntouch {marker}\n")
+    tool.chmod(0o755)
     sha = repository.commit({"a": "1"})
-    repository.git("config", "core.fsmonitor", str(program))
-    (repository.folder / ".git/hooks/post-checkout").symlink_to(program)
-    (repository.folder / ".git/hooks/post-index-change").symlink_to(program)
+    repository.git("config", "core.fsmonitor", str(tool))
+    (repository.folder / ".git/hooks/post-checkout").symlink_to(tool)
+    (repository.folder / ".git/hooks/post-index-change").symlink_to(tool)
     await checkouts.check_out(repository.folder, sha)
     await checkouts.copy_worktree(repository.folder)
     assert not marker.exists()
 
 
 @pytest.fixture
-def program(tmp_path: Path) -> Path:
-    """Write a program that copies its input, and creates a file `ran` next to itself."""
-    path = tmp_path / "program"
+def tool(tmp_path: Path) -> Path:
+    """Write a tool that copies its input, and creates a file `ran` next to itself."""
+    path = tmp_path / "tool"
     path.write_text(f"#!/bin/sh\ntouch {tmp_path / 'ran'}\ncat\n")
     path.chmod(0o755)
     return path
 
 
 async def test_a_checkout_runs_no_filter_of_the_repository(
-    repository: GitRepository, checkouts: Checkouts, program: Path
+    repository: GitRepository, checkouts: Checkouts, tool: Path
 ) -> None:
     sha = repository.commit({"a": "1", ".gitattributes": "* filter=x\n"})
-    repository.git("config", "filter.x.smudge", str(program))
+    repository.git("config", "filter.x.smudge", str(tool))
     (repository.folder / ".git/info/attributes").write_text("* filter=x\n")
     folder = await checkouts.check_out(repository.folder, sha)
     assert (folder / "a").read_text() == "1"
-    assert not (program.parent / "ran").exists()
+    assert not (tool.parent / "ran").exists()
 
 
-async def test_a_missing_object_starts_no_program_of_the_repository(
-    repository: GitRepository, checkouts: Checkouts, program: Path
+async def test_a_missing_object_starts_no_tool_of_the_repository(
+    repository: GitRepository, checkouts: Checkouts, tool: Path
 ) -> None:
     repository.commit({"a": "1"})
     for name, value in {
@@ -330,14 +330,14 @@ async def test_a_missing_object_starts_no_program_of_the_repository(
         "extensions.partialClone": "origin",
         "remote.origin.promisor": "true",
         "remote.origin.url": str(repository.folder),
-        "remote.origin.uploadpack": str(program),
+        "remote.origin.uploadpack": str(tool),
     }.items():
         repository.git("config", name, value)
     with pytest.raises(AgentRejected):
         await checkouts.check_out(repository.folder, "f" * 40)
     with pytest.raises(AgentRejected):
         await checkouts.resolve(repository.folder, "f" * 40)
-    assert not (program.parent / "ran").exists()
+    assert not (tool.parent / "ran").exists()
 
 
 @pytest.mark.parametrize("technique", ["commondir", "alternates", "link", "links"])

@@ -131,7 +131,7 @@ async def test_an_http_client_connects_to_the_address_that_was_checked(
     assert f"Host: {rebinding_host}:{server.port}".encode() in server.requests[0]
 
 
-async def test_a_program_reaches_only_allowed_servers(server: FakeServer, tmp_path: Path) -> None:
+async def test_a_tool_reaches_only_allowed_servers(server: FakeServer, tmp_path: Path) -> None:
     """The allowed server redirects git to the metadata service."""
     server.response = (
         b"HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/r.git/info/refs?service="
@@ -176,7 +176,7 @@ async def test_ssh_connects_to_the_address_that_was_checked(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has Landlock")
-async def test_a_program_cannot_ignore_the_proxy(server: FakeServer) -> None:
+async def test_a_tool_cannot_ignore_the_proxy(server: FakeServer) -> None:
     """Go programs don't use a proxy for 127.0.0.1."""
     connect = f"import socket; socket.create_connection(('127.0.0.1', {server.port}))"
     argv = [sys.executable, "-c", connect]

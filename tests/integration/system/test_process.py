@@ -120,7 +120,7 @@ async def test_a_cancellation_kills_grandchildren_too(fifo: Path) -> None:
         await wait_for_exit(child)
 
 
-async def test_a_canceled_run_waits_until_a_killed_program_has_ended(fifo: Path) -> None:
+async def test_a_canceled_run_waits_until_a_killed_tool_has_ended(fifo: Path) -> None:
     script = """
 import os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -159,7 +159,7 @@ while True: time.sleep(100)
     assert signal_file.read_text() == str(int(signal.SIGINT))
 
 
-async def test_background_processes_are_killed_when_the_program_ends() -> None:
+async def test_background_processes_are_killed_when_the_tool_ends() -> None:
     argv = python_argv(
         "import os, time\npid = os.fork()\nif pid == 0:\n    time.sleep(1000)\nprint(pid)"
     )
@@ -201,7 +201,7 @@ async def test_the_size_of_written_files_is_limited(tmp_path: Path) -> None:
     assert (await run(write, limits=LIMITS)).stdout == b"written\n"
 
 
-async def test_a_missing_program_is_an_error_with_a_solution(tmp_path: Path) -> None:
+async def test_a_missing_tool_is_an_error_with_a_solution(tmp_path: Path) -> None:
     with pytest.raises(process.ExecutableNotFound, match=r"nosuch was not found.*put it on PATH"):
         await run(["nosuch"], limits=LIMITS)
     not_executable = tmp_path / "plain"
@@ -252,7 +252,7 @@ async def test_many_concurrent_children_leave_no_open_files() -> None:
     assert len(os.listdir("/proc/self/fd")) <= before + 1
 
 
-async def test_a_program_does_not_start_in_our_working_directory(
+async def test_a_tool_does_not_start_in_our_working_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Our working directory can be the checkout of a pull request."""
@@ -297,7 +297,7 @@ import asyncio, datetime
 from foretell.system.process import Limits, run
 from foretell.system.sandbox import FunctionSandbox
 
-async def start_program():
+async def start_tool():
     await run(["sleep", "60"], limits=Limits(datetime.timedelta(seconds=60), 2**30, 1000, True))
 
 async def start_sandbox():
@@ -308,7 +308,7 @@ async def abandon(start, iterations):
     for _ in range(iterations):
         await asyncio.sleep(0)
 
-for start in (start_program, start_sandbox):
+for start in (start_tool, start_sandbox):
     for iterations in range(20):
         asyncio.run(abandon(start, iterations))
 """
@@ -325,7 +325,7 @@ async def test_the_event_loop_can_end_while_a_child_is_starting() -> None:
 @pytest.mark.parametrize(
     "script", ["kill -KILL $$", "exit 137", "echo fatal error: out of memory >&2; exit 2"]
 )
-async def test_a_program_that_the_machine_ends_has_no_result(script: str) -> None:
+async def test_a_tool_that_the_machine_ends_has_no_result(script: str) -> None:
     limits = Limits(timedelta(seconds=TIMEOUT), 1024**3, 1024, network=True)
     with pytest.raises(Killed, match="enough memory"):
         await run(["sh", "-c", script], limits=limits)

@@ -16,7 +16,7 @@ from foretell.system.scratch import OWNER_ENV_VAR
 from foretell.system.settings import Settings
 from tests.support.waiting import TIMEOUT
 
-PROGRAM = """
+TOOL = """
 import asyncio, sys
 from pathlib import Path
 from foretell.terraform.local.running_plans import create_working_directory
@@ -74,7 +74,7 @@ def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> Non
     plans, tree = tmp_path / "plans", tmp_path / "tree"
     tree.mkdir()
     with subprocess.Popen(
-        [sys.executable, "-c", PROGRAM, plans, tree], stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", TOOL, plans, tree], stdout=subprocess.PIPE, text=True
     ) as process:
         assert process.stdout is not None
         folder = process.stdout.readline().strip()

@@ -37,8 +37,8 @@ policies:
 # It stops after each apply, where a kill hurts most: the state has changed, but not the comment.
 WRAPPER = """\
 #!/bin/sh
-[ "$1" = apply ] || exec {program} "$@"
-{program} "$@" || exit
+[ "$1" = apply ] || exec {tool} "$@"
+{tool} "$@" || exit
 echo "${{PWD##*/live/}}" >> {journal}
 echo "applied.stack: Waiting..."
 exec sleep 600
@@ -57,17 +57,17 @@ def run_until_an_apply(process: subprocess.Popen[str]) -> tuple[int, str]:
     return process.returncode, output
 
 
-def create_stacks(stacks: StackRepository, programs: dict[str, Path]) -> dict[str, str]:
-    """Create the states and a program for each environment, and return the repository's files."""
+def create_stacks(stacks: StackRepository, tools: dict[str, Path]) -> dict[str, str]:
+    """Create the states and a tool for each environment, and return the repository's files."""
     wrappers = stacks.states.parent / "bin"
     wrappers.mkdir()
     stacks.create(config=f'bin: "{wrappers}/{{{{ environment.name }}}}"')
-    stacks.apply(programs["dev"], "dev", ["network", "database", "app"])
+    stacks.apply(tools["dev"], "dev", ["network", "database", "app"])
     for environment in ("staging", "prod"):
         shutil.copytree(stacks.states / "dev", stacks.states / environment)
-    for environment, program in programs.items():
+    for environment, tool in tools.items():
         journal = stacks.states / environment / "journal"  # an apply can write next to its state
-        (wrappers / environment).write_text(WRAPPER.format(program=program, journal=journal))
+        (wrappers / environment).write_text(WRAPPER.format(tool=tool, journal=journal))
         (wrappers / environment).chmod(0o755)
     files = {name: (stacks.folder / name).read_text() for name in stacks.git("ls-files").split()}
     files["foretell.yaml"] += POLICY
@@ -75,13 +75,11 @@ def create_stacks(stacks: StackRepository, programs: dict[str, Path]) -> dict[st
 
 
 def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack(
-    gitea: Gitea, real_program: Callable[[str], Path], cache_with_opa: Path, tmp_path: Path
+    gitea: Gitea, real_tool: Callable[[str], Path], cache_with_opa: Path, tmp_path: Path
 ) -> None:
     stacks = StackRepository(tmp_path / "files", tmp_path / "states")
-    programs = dict.fromkeys(ENVIRONMENTS, real_program("tofu")) | {
-        "dev": real_program("terraform")
-    }
-    files = create_stacks(stacks, programs)
+    tools = dict.fromkeys(ENVIRONMENTS, real_tool("tofu")) | {"dev": real_tool("terraform")}
+    files = create_stacks(stacks, tools)
     repository = gitea.create_repository(tmp_path, files)
     repository.add_writer(REVIEWER)
     repository.take_job()  # of the first commit

@@ -98,7 +98,7 @@ class Shop:
     """One environment of `StackRepository` in the current folder, and commands that run there."""
 
     stacks: StackRepository
-    program: Path
+    tool: Path
     capture: pytest.CaptureFixture[str]
     setenv: Callable[[str, str], None]
 
@@ -171,20 +171,20 @@ class GithubShop:
 
 
 @pytest.fixture
-def shop(real_program, cache_with_opa: Path, tmp_path: Path, monkeypatch, capfd) -> Iterator[Shop]:
-    stacks, program = StackRepository(tmp_path / "shop", tmp_path / "states"), real_program("tofu")
+def shop(real_tool, cache_with_opa: Path, tmp_path: Path, monkeypatch, capfd) -> Iterator[Shop]:
+    stacks, tool = StackRepository(tmp_path / "shop", tmp_path / "states"), real_tool("tofu")
     stacks.create(["dev"])
     monkeypatch.chdir(stacks.folder)
     for name in ("GITHUB_ACTIONS", "GITHUB_SHA", "GITEA_ACTIONS", "GITLAB_CI"):
         monkeypatch.delenv(name, raising=False)
     for name, value in {
-        "FORETELL_TERRAFORM": program,
+        "FORETELL_TERRAFORM": tool,
         "FORETELL_CACHE_DIR": cache_with_opa,
         "FORETELL_DATA_DIR": tmp_path / "data",
         "FORETELL_PLAN_KEY": KEY,
     }.items():
         monkeypatch.setenv(name, str(value))
-    yield Shop(stacks, program, capfd, monkeypatch.setenv)
+    yield Shop(stacks, tool, capfd, monkeypatch.setenv)
     structlog.reset_defaults()
 
 
@@ -205,7 +205,7 @@ def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(
     shop: Shop, github: GithubShop
 ) -> None:
     stacks = shop.stacks
-    stacks.apply(shop.program, "dev")
+    stacks.apply(shop.tool, "dev")
     stacks.replace(DNS, "var.environment }", '"second" }')
     github.open(1)
     stacks.replace(NETWORK_MODULE, '"first"', '"second"')
@@ -272,7 +272,7 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     stacks, folder = shop.stacks, shop.stacks.folder.parent
     absent, broken, state = folder / "absent", folder / "broken", stacks.states / "dev/dns.tfstate"
     shop.append(DNS, OLD_FIREWALL)
-    stacks.apply(shop.program, "dev", ["dns"])
+    stacks.apply(shop.tool, "dev", ["dns"])
     github.push()
     before = state.read_text()
     stacks.replace(DNS, OLD_FIREWALL, NEW_FIREWALL.replace("FOLDER", str(folder)))
@@ -311,7 +311,7 @@ def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
     for name in ("west", "east"):
         backend = f'terraform {{\n  backend "local" {{ path = "{stacks.states}/{name}/a" }}\n}}\n'
         stacks.write(f"live/{name}/dns/main.tf", backend + OLD_FIREWALL)
-        stacks.apply(shop.program, name, ["dns"])
+        stacks.apply(shop.tool, name, ["dns"])
     stacks.replace("foretell.yaml", "{name: dev}", "{name: west}, {name: east}")
     stacks.replace("foretell.yaml", "{name: network}, {name: database}, {name: app}, ", "")
     github.push()
@@ -360,9 +360,9 @@ def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_fr
 
 
 def test_terragrunt_units_are_applied_in_order(
-    shop: Shop, github: GithubShop, real_program, monkeypatch
+    shop: Shop, github: GithubShop, real_tool, monkeypatch
 ) -> None:
-    monkeypatch.setenv("PATH", str(real_program("terragrunt").parent), prepend=":")
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
     shop.setenv("PLAN_KEY", "a key of these units " * 2)
     stacks = shop.stacks
     stacks.git("rm", "-rq", ".")
@@ -380,10 +380,10 @@ def test_terragrunt_units_are_applied_in_order(
 
 
 def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
-    shop: Shop, real_program
+    shop: Shop, real_tool
 ) -> None:
     # Unlike OpenTofu, Terraform writes a local state after each resource.
-    shop.setenv("FORETELL_TERRAFORM", str(real_program("terraform")))
+    shop.setenv("FORETELL_TERRAFORM", str(real_tool("terraform")))
     stacks, fifo = shop.stacks, shop.stacks.folder.parent / "started"
     stacks.git("rm", "-rq", "live", "modules")
     stacks.write("foretell.yaml", DISCOVERY)
@@ -440,7 +440,7 @@ def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
     stacks = shop.stacks
     use_only_dns(shop, GUESSES, BY_WORKSPACE)
     for arguments in (["init"], ["workspace", "new", "live"], ["apply", "-auto-approve"]):
-        stacks.run(shop.program, "dev/dns", *arguments)
+        stacks.run(shop.tool, "dev/dns", *arguments)
     github.push()
     stacks.replace(DNS, "= 1", "= 2")
     github.open(1)
@@ -522,7 +522,7 @@ def propose_encryption(shop: Shop, github: GithubShop) -> Path:
     use_only_dns(shop, DISCOVERY.replace("workspace: blue", "varFiles: [a.tfvars]"), OLD_FIREWALL)
     shop.stacks.write("live/dev/dns/a.tfvars", 'phrase = "canary-long-enough-passphrase"')
     for arguments in (["init", "-reconfigure"], ["apply", "-auto-approve"]):
-        shop.stacks.run(shop.program, "dev/dns", *arguments)
+        shop.stacks.run(shop.tool, "dev/dns", *arguments)
     github.push()
     shop.append(DNS, ENCRYPTION)
     return shop.stacks.states / "default"
@@ -552,11 +552,11 @@ def test_encryption_can_be_applied_by_its_hash(shop: Shop, github: GithubShop) -
 
 
 def test_opentofu_gets_its_files_and_variables_from_the_start(
-    shop: Shop, github: GithubShop, real_program, monkeypatch
+    shop: Shop, github: GithubShop, real_tool, monkeypatch
 ) -> None:
     monkeypatch.delenv("FORETELL_TERRAFORM")
     for name in ("tofu", "terraform"):
-        monkeypatch.setenv("PATH", str(real_program(name).parent), prepend=":")
+        monkeypatch.setenv("PATH", str(real_tool(name).parent), prepend=":")
     inventory = DISCOVERY.replace("blue", "blue, vars: {name: zone}")
     use_only_dns(shop, inventory, 'variable "name" {}\nmodule "a" { source = "./${var.name}" }')
     stacks = shop.stacks

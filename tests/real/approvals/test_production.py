@@ -76,9 +76,9 @@ def create_state(tofu: Path, directory: Path) -> Path:
 
 
 def test_a_rollback_survives_every_later_job(
-    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path
+    gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> None:
-    state = create_state(real_program("tofu"), tmp_path / "state")
+    state = create_state(real_tool("tofu"), tmp_path / "state")
     backup = state.read_text()
     files = {
         ".gitea/workflows/plan.yml": WORKFLOW,
@@ -90,7 +90,7 @@ def test_a_rollback_survives_every_later_job(
     repository.add_writer(REVIEWER)
     repository.add_writer(VISITOR)
     repository.take_job()  # of the first commit
-    variables = {"FORETELL_PLAN_KEY": "k" * 32, "FORETELL_TERRAFORM": str(real_program("tofu"))}
+    variables = {"FORETELL_PLAN_KEY": "k" * 32, "FORETELL_TERRAFORM": str(real_tool("tofu"))}
     pipeline = Pipeline(repository, variables)
 
     # One review isn't enough.

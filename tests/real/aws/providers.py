@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from foretell.system.conda import Channel, download, unpack_file
-from foretell.system.programs import Pin, read_pins
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import Pin, read_pins
 from tests.support.tools.build import get_cache_folder
 
 PINS = read_pins(Path(__file__).with_name("providers.json"))
@@ -42,7 +42,7 @@ def format_requirements(names: Iterable[str]) -> str:
 
 
 async def _install(name: str, pin: Pin, mirror: Path) -> None:
-    channel = Channel(read_settings().program_channel)
+    channel = Channel(read_settings().tool_channel)
     archive = await pin.find_archive(channel)
     platform = _GO_PLATFORMS[archive.platform]
     path = f"{_NAMESPACE}/{name}/{pin.version}/{platform}/{pin.package}_v{pin.version}"

@@ -119,16 +119,16 @@ def record(plan: dict[str, Any]) -> None:
 def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0915 - one story
     aws: dict[str, str],
     gitea: Gitea,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     cache_with_opa: Path,
     tmp_path: Path,
 ) -> None:
-    program, folder = real_program("tofu"), tmp_path / "by-hand"
+    tool, folder = real_tool("tofu"), tmp_path / "by-hand"
     variables = aws | {"TF_CLI_CONFIG_FILE": str(install_providers(PROVIDERS))}
 
     def terraform(*arguments: str, code: int = 0) -> str:
         env = variables | {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
-        command = [str(program), *arguments]
+        command = [str(tool), *arguments]
         done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
         print(done.stderr)
         assert done.returncode == code
@@ -139,7 +139,7 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     (folder / "resize/main.py").chmod(0o644)
     terraform("init", "-backend-config=prod.s3.tfbackend")
     terraform("apply", "-auto-approve")
-    config = {"bin": str(program), "env": list(variables)}
+    config = {"bin": str(tool), "env": list(variables)}
     override = {"plan": {"enabled": True}, "jobAgentConfig": config}
     files = {f"shop/{name}": text for name, text in stack.items()}
     files["foretell.yaml"] = json.dumps({"discovery": {"overrides": {"agent:terraform": override}}})

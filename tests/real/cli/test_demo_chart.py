@@ -23,8 +23,8 @@ MATCHER = make_matcher()
 
 
 @pytest.fixture
-async def tools(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[AgentTools]:
-    settings = make_settings(helm=real_program("helm4"), cache_dir=tmp_path / "cache")
+async def tools(real_tool: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[AgentTools]:
+    settings = make_settings(helm=real_tool("helm4"), cache_dir=tmp_path / "cache")
     async with agent_tools(settings) as tools:
         yield tools
 

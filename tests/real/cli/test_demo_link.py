@@ -6,8 +6,8 @@ from pathlib import Path
 from tests.support.server.installation import open_installation
 
 
-def test_the_link_opens_the_plan(real_program: Callable[[str], Path], cache_with_opa: Path) -> None:
-    helm = str(real_program("helm4"))
+def test_the_link_opens_the_plan(real_tool: Callable[[str], Path], cache_with_opa: Path) -> None:
+    helm = str(real_tool("helm4"))
     with open_installation() as installation:
         server = installation.serve(
             "--demo", FORETELL_HELM=helm, FORETELL_CACHE_DIR=str(cache_with_opa)

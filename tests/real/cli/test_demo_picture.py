@@ -60,9 +60,9 @@ def render_svg(lines: Sequence[Text]) -> str:
 
 
 def test_the_picture_is_what_the_demo_prints(
-    real_program: Callable[[str], Path], data_folder: str
+    real_tool: Callable[[str], Path], data_folder: str
 ) -> None:
-    lines = run_demo(real_program("helm4"), data_folder)
+    lines = run_demo(real_tool("helm4"), data_folder)
     # The verdict has to be in the window when the demo ends.
     verdict = select_verdict(lines[-WINDOW_HEIGHT:])
     assert max(line.cell_len for line in verdict) <= WINDOW_WIDTH

@@ -16,12 +16,12 @@ Run = Callable[..., str]
 
 
 @pytest.fixture
-def run(real_program: Callable[[str], Path], tmp_path: Path) -> Run:
+def run(real_tool: Callable[[str], Path], tmp_path: Path) -> Run:
     for name in ("private", "shop"):
         (tmp_path / name).mkdir()
     (tmp_path / "tmp").symlink_to("private")
-    programs = ("helm4", "helmfile", "kustomize", "opa", "git")
-    folders = [str(real_program(name).parent) for name in programs]
+    tools = ("helm4", "helmfile", "kustomize", "opa", "git")
+    folders = [str(real_tool(name).parent) for name in tools]
 
     def run_foretell(*arguments: str, **variables: str) -> str:
         command = ["unshare", "-Urm", sys.executable, like_macos.__file__]

@@ -13,22 +13,22 @@ STEP = re.compile(r"(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```\n)?")
 COMMIT_ID = re.compile(r"\b[0-9a-f]{7,40}\b")
 
 
-def test_the_tutorial_has_the_real_output(real_program, tmp_path: Path) -> None:
-    programs = tmp_path / "bin"
-    programs.mkdir()
-    for program in (
-        *(real_program("kustomize"), real_program("opa")),
-        *(real_program("kube-apiserver"), real_program("etcd")),
+def test_the_tutorial_has_the_real_output(real_tool, tmp_path: Path) -> None:
+    tools = tmp_path / "bin"
+    tools.mkdir()
+    for tool in (
+        *(real_tool("kustomize"), real_tool("opa")),
+        *(real_tool("kube-apiserver"), real_tool("etcd")),
         Path(sys.executable).with_name("foretell"),
     ):
-        (programs / program.name).symlink_to(program)
+        (tools / tool.name).symlink_to(tool)
     (tmp_path / ".gitconfig").write_text("[user]\nuseConfigOnly = true\n")  # git can't guess one
     environment = {
-        "PATH": f"{programs}:{os.environ['PATH']}",
+        "PATH": f"{tools}:{os.environ['PATH']}",
         "HOME": str(tmp_path),
         "COLUMNS": "90",
         "FORETELL_DATA_DIR": str(tmp_path / "data"),
-        "FORETELL_DOWNLOAD_PROGRAMS": "false",
+        "FORETELL_DOWNLOAD_TOOLS": "false",
     }
     exit_codes = []
 

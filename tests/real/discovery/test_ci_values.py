@@ -65,9 +65,9 @@ async def test_a_value_with_a_default_adds_no_warning(shop: Shop) -> None:
     ids=["nil pointer", "function", "variable", "fail"],
 )
 async def test_a_value_that_the_chart_needs_gets_a_placeholder(
-    shop: Shop, real_program, helm: str, lines: str
+    shop: Shop, real_tool, helm: str, lines: str
 ) -> None:
-    shop.monkeypatch.setenv("FORETELL_HELM", str(real_program(helm)))
+    shop.monkeypatch.setenv("FORETELL_HELM", str(real_tool(helm)))
 
     result = await plan_edit(shop, workflow("db.key", "db.other", "image.tag"), lines)
 

@@ -12,11 +12,11 @@ from tests.support.kubernetes.gitops import CHART, DEPLOYMENT, OVERLAY, SCALED, 
 
 
 @pytest.fixture(autouse=True)
-def repository(tmp_path: Path, real_program, monkeypatch: pytest.MonkeyPatch) -> None:
+def repository(tmp_path: Path, real_tool, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
-    monkeypatch.setenv("FORETELL_HELM", str(real_program("helm4")))
-    monkeypatch.setenv("FORETELL_KUSTOMIZE", str(real_program("kustomize")))
+    monkeypatch.setenv("FORETELL_HELM", str(real_tool("helm4")))
+    monkeypatch.setenv("FORETELL_KUSTOMIZE", str(real_tool("kustomize")))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
 
@@ -64,8 +64,8 @@ def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     assert plan(capsys).startswith(report)
 
 
-def test_policy_check_lists_the_discovered_targets(real_program, monkeypatch, capsys) -> None:
-    monkeypatch.setenv("FORETELL_OPA", str(real_program("opa")))
+def test_policy_check_lists_the_discovered_targets(real_tool, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("FORETELL_OPA", str(real_tool("opa")))
     policy = "policies: [{name: guard, selector: 'environment.name == \"production\"'}]"
     commit_files(Path(), CHART | OVERLAY | {"foretell.yaml": policy}, tag="first")
     assert run(["policy", "check"]) == 0

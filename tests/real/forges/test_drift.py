@@ -58,14 +58,14 @@ resource "terraform_data" "database" { input = data.terraform_remote_state.netwo
 
 @pytest.fixture
 def started(
-    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path, monkeypatch
+    gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path, monkeypatch
 ) -> Iterator[tuple[GiteaRepository, GiteaJob]]:
     """Yield a repository and the job for its first push, whose variables this process has too."""
     stacks = {"network/main.tf": NETWORK, "database/main.tf": DATABASE}
     files = {name: text.replace("STATES", str(tmp_path)) for name, text in stacks.items()}
     workflow = {".gitea/workflows/plan.yml": read_documented_workflow("Terraform")}
     repository = gitea.create_repository(tmp_path, {"foretell.yaml": INVENTORY} | workflow | files)
-    job, tofu = repository.take_job(), str(real_program("tofu"))
+    job, tofu = repository.take_job(), str(real_tool("tofu"))
     secrets = {"TF_VAR_password": CANARY, "FORETELL_PLAN_KEY": PLAN_KEY, "FORETELL_TERRAFORM": tofu}
     job.variables |= secrets
     for name, value in {**job.variables, "GITHUB_TOKEN": job.context["token"]}.items():

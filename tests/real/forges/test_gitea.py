@@ -45,17 +45,17 @@ def paint(color: str) -> dict[str, str]:
 
 @pytest.fixture
 def repository(
-    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path, monkeypatch
+    gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path, monkeypatch
 ) -> GiteaRepository:
-    monkeypatch.setenv("PATH", str(real_program("opa").parent), prepend=":")
+    monkeypatch.setenv("PATH", str(real_tool("opa").parent), prepend=":")
     return gitea.create_repository(tmp_path, {"foretell.yaml": INVENTORY, **paint("green")})
 
 
 @pytest.fixture
-def page(real_program: Callable[[str], Path]) -> Iterator[Page]:
-    program = real_program("chromium")
+def page(real_tool: Callable[[str], Path]) -> Iterator[Page]:
+    tool = real_tool("chromium")
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
+        browser = playwright.chromium.launch(executable_path=tool, args=["--disable-gpu"])
         yield browser.new_page(java_script_enabled=False)
         browser.close()
 

@@ -21,7 +21,7 @@ discovery:
 
 
 def test_the_action_chooses_the_command_for_each_event(
-    gitea: Gitea, real_program: Callable[[str], Path], tmp_path: Path
+    gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> None:
     state = tmp_path / "infra.tfstate"
     files = {
@@ -37,7 +37,7 @@ def test_the_action_chooses_the_command_for_each_event(
         job = repository.take_job()
         assert job.context["event_name"] == event
         job.variables |= read_documented_variables(SECRETS)
-        job.variables["FORETELL_TERRAFORM"] = str(real_program("tofu"))
+        job.variables["FORETELL_TERRAFORM"] = str(real_tool("tofu"))
         process = job.run_action()
         assert process.returncode == 0, process.stdout + process.stderr
         for secret in SECRETS.values():

@@ -38,12 +38,12 @@ def archive(tmp_path: Path) -> Path:
 @pytest.fixture(params=["helm4", "helm3"])
 async def tools(
     request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     tmp_path: Path,
     remote: FakeRemote,
 ) -> AsyncIterator[AgentTools]:
     settings = make_settings(
-        helm=real_program(request.param),
+        helm=real_tool(request.param),
         cache_dir=tmp_path / "cache",
         chart_roots=(tmp_path,),
         private_hosts=("127.0.0.1", "localhost"),

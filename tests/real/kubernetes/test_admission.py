@@ -24,10 +24,10 @@ spec:
 
 
 @pytest.fixture(autouse=True)
-def api_server(real_program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
+def api_server(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_program("kube-apiserver")))
-    monkeypatch.setenv("FORETELL_ETCD", str(real_program("etcd")))
+    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_tool("kube-apiserver")))
+    monkeypatch.setenv("FORETELL_ETCD", str(real_tool("etcd")))
 
 
 def write(api_version: str, kind: str, metadata: dict[str, Any], **fields: Any) -> str:

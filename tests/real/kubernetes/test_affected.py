@@ -56,8 +56,8 @@ REMOTE_CHART = {"spec": {"chart": "web", "sourceRef": {"kind": "HelmRepository",
 
 
 @pytest.fixture
-async def planner(real_program, tmp_path: Path) -> AsyncIterator[Planner]:
-    async with open_counting_planner(real_program, tmp_path) as planner:
+async def planner(real_tool, tmp_path: Path) -> AsyncIterator[Planner]:
+    async with open_counting_planner(real_tool, tmp_path) as planner:
         yield planner
 
 
@@ -430,7 +430,7 @@ async def test_a_deployer_fails_only_if_its_error_is_new(planner: Planner) -> No
     assert "new" in (await planner.commit(files, {template: '{{ fail "new" }}'})).failure
 
 
-async def test_a_missing_program_fails_although_both_sides_lack_it(planner: Planner) -> None:
+async def test_a_missing_tool_fails_although_both_sides_lack_it(planner: Planner) -> None:
     (planner.folder / "helm").unlink()
     files = CHART | {ROOT: application("web", path="charts/web")}
     with pytest.raises(MachineFailure, match="helm"):

@@ -14,7 +14,7 @@ from tests.support.kubernetes.crds import list_mismatches, read_spec_schema
     ("kind", "allow_list"), [("application", APPLICATION), ("applicationset", APPLICATION_SET)]
 )
 def test_the_list_has_the_fields_of_the_crd(
-    real_program: Callable[[str], Path], kind: str, allow_list: AllowList
+    real_tool: Callable[[str], Path], kind: str, allow_list: AllowList
 ) -> None:
-    schema = read_spec_schema(real_program("argocd").parent / "crds" / f"{kind}-crd.yaml")
+    schema = read_spec_schema(real_tool("argocd").parent / "crds" / f"{kind}-crd.yaml")
     assert list(list_mismatches(allow_list, schema)) == []

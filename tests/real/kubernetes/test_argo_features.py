@@ -53,8 +53,8 @@ MISSING_KEYS = {
 
 
 @pytest.fixture(params=["helm3", "helm4"])
-def render(request: Any, real_program: Callable[[str], Path], tmp_path: Path) -> Any:
-    helm = HelmClient(HelmBinary(real_program(request.param), ""), tmp_path)
+def render(request: Any, real_tool: Callable[[str], Path], tmp_path: Path) -> Any:
+    helm = HelmClient(HelmBinary(real_tool(request.param), ""), tmp_path)
 
     async def run(templates: Any, missing_key: str) -> Any:
         job = GoTemplateJob(tuple(templates), json.dumps(PARAMETERS), missing_key)

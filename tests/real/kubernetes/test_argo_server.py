@@ -15,9 +15,9 @@ from tests.support.argocd.repository import (
 )
 from tests.support.argocd.server import ArgoCd
 from tests.support.processes import Processes
-from tests.support.tools.build import PROGRAMS
+from tests.support.tools.build import TOOLS
 
-RealProgram = Callable[[str], Path]
+RealTool = Callable[[str], Path]
 
 
 @pytest.fixture
@@ -38,13 +38,13 @@ def list_rendered(argo_cd: ArgoCd, name: str) -> list[tuple[str, str]]:
 
 
 def test_the_server_reports_the_version_that_was_built(
-    argo_cd: ArgoCd, real_program: RealProgram
+    argo_cd: ArgoCd, real_tool: RealTool
 ) -> None:
     for name in ("argocd", "etcd", "kube-apiserver", "kustomize", "redis-server", "helm3"):
-        real_program(name)
+        real_tool(name)
     with argo_cd.api("foretell") as api:
         version = api.get(f"{argo_cd.address}/api/version").json()["Version"]
-    assert version.startswith(f"v{PROGRAMS['argocd'].version}")
+    assert version.startswith(f"v{TOOLS['argocd'].version}")
 
 
 def test_calls_without_a_token_are_refused(argo_cd: ArgoCd) -> None:

@@ -59,17 +59,15 @@ async def run_plan(helm: Path, folder: Path, name: str, *colors: str) -> KindRes
 
 @pytest.mark.parametrize("length", [3, 39, 48, 53])
 async def test_an_unchanged_chart_has_no_changes(
-    real_program: Callable[[str], Path], tmp_path: Path, length: int
+    real_tool: Callable[[str], Path], tmp_path: Path, length: int
 ) -> None:
-    result = await run_plan(real_program("helm3"), tmp_path, "a" * length, "blue", "blue")
+    result = await run_plan(real_tool("helm3"), tmp_path, "a" * length, "blue", "blue")
     assert result.has_changes is False
     assert "a" * length in result.proposed
 
 
-async def test_only_a_changed_value_shows(
-    real_program: Callable[[str], Path], tmp_path: Path
-) -> None:
-    result = await run_plan(real_program("helm3"), tmp_path, "web", "blue", "red")
+async def test_only_a_changed_value_shows(real_tool: Callable[[str], Path], tmp_path: Path) -> None:
+    result = await run_plan(real_tool("helm3"), tmp_path, "web", "blue", "red")
     (change,) = result.resources
     assert (change.additions, change.deletions) == (1, 1)
     assert "+  color: red" in change.diff

@@ -26,15 +26,15 @@ APPS = 14
     ],
 )
 def test_the_number_of_renders_is_limited(
-    real_program: Callable[[str], Path], tmp_path: Path, branch: str, limits: dict[str, int]
+    real_tool: Callable[[str], Path], tmp_path: Path, branch: str, limits: dict[str, int]
 ) -> None:
-    programs = {
-        "helm": real_program("helm4"),
-        "kustomize": real_program("kustomize"),
-        "helmfile": real_program("helmfile"),
+    tools = {
+        "helm": real_tool("helm4"),
+        "kustomize": real_tool("kustomize"),
+        "helmfile": real_tool("helmfile"),
         "git": Path(shutil.which("git") or "git"),
     }
     with make_flux_fleet(tmp_path / "fleet", APPS) as fleet:
-        _, runs = Bench(tmp_path, programs).plan(fleet.path, branch, fleet.changed_targets[branch])
-    assert runs["kustomize"], "the log lists the programs"
+        _, runs = Bench(tmp_path, tools).plan(fleet.path, branch, fleet.changed_targets[branch])
+    assert runs["kustomize"], "the log lists the tools"
     assert {name: runs[name] for name, limit in limits.items() if runs[name] > limit} == {}

@@ -285,7 +285,7 @@ async def test_a_chart_that_needs_lookup_for_an_upgrade_is_still_planned(planner
 
 @pytest.mark.parametrize("helm", ["helm3", "helm4"])
 async def test_a_dependency_of_a_packed_chart_gets_the_revision(
-    real_program: Callable[[str], Path], tmp_path: Path, helm: str
+    real_tool: Callable[[str], Path], tmp_path: Path, helm: str
 ) -> None:
     dependency = {
         "chart/charts/db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0",
@@ -297,6 +297,6 @@ async def test_a_dependency_of_a_packed_chart_gets_the_revision(
     chart = Chart("web", packed, None, read_chart(packed))
     inputs = HelmInputs(chart, "web", "shop", None, (), {}, is_upgrade=True)
     async with agent_tools() as tools:
-        output = await HelmRenderer().render(tools, await inspect_helm(real_program(helm)), inputs)
+        output = await HelmRenderer().render(tools, await inspect_helm(real_tool(helm)), inputs)
     assert '"r2"' in output.text
     assert '"r1001"' in str(output.second_render)

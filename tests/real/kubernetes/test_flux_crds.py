@@ -16,10 +16,10 @@ FILES = {
 
 
 @pytest.mark.parametrize("kind", ALLOW_LISTS)
-def test_each_field_is_listed(real_program: Callable[[str], Path], kind: str) -> None:
+def test_each_field_is_listed(real_tool: Callable[[str], Path], kind: str) -> None:
     if kind == "Kustomization":
-        (file,) = (real_program("kustomize-controller").parent / "bases").iterdir()
+        (file,) = (real_tool("kustomize-controller").parent / "bases").iterdir()
     else:
-        file = real_program("flux-crds") / FILES.get(kind, "source-controller.yaml")
+        file = real_tool("flux-crds") / FILES.get(kind, "source-controller.yaml")
     _, allow_list = ALLOW_LISTS[kind]
     assert list(list_mismatches(allow_list, read_spec_schema(file, kind))) == []

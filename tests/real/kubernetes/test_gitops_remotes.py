@@ -275,7 +275,7 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
 
 
 async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
-    planner: Planner, remote: FakeRemote, archive: Path, real_program, monkeypatch
+    planner: Planner, remote: FakeRemote, archive: Path, real_tool, monkeypatch
 ) -> None:
     publish_chart(remote, archive)
     entries = [{"version": text, "urls": [archive.name]} for text in ("1.2.3", "1.2.4", "2.0.0")]
@@ -284,8 +284,8 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
     folder = planner.folder / "shop"
     commit_files(folder, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, tag="base")
     monkeypatch.chdir(folder)
-    programs = {"helm": real_program("helm4"), "kustomize": real_program("kustomize")}
-    settings = make_settings(cache_dir=planner.folder / "c", data_dir=planner.folder, **programs)
+    tools = {"helm": real_tool("helm4"), "kustomize": real_tool("kustomize")}
+    settings = make_settings(cache_dir=planner.folder / "c", data_dir=planner.folder, **tools)
     for url, version, risk in (
         (remote.url, "1.2.4", "none"),
         (remote.url, "2.0.0", "review"),

@@ -94,15 +94,15 @@ def charts(tmp_path: Path) -> Charts:
 
 
 HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 @pytest.fixture(params=["helm4", "helm3"])
 async def tools(
-    request: pytest.FixtureRequest, real_program: Callable[[str], Path], tmp_path: Path
+    request: pytest.FixtureRequest, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> AsyncIterator[AgentTools]:
     settings = make_settings(
-        helm=real_program(request.param),
+        helm=real_tool(request.param),
         cache_dir=tmp_path / "cache",
         chart_roots=(tmp_path / "roots", tmp_path / "repository"),
         private_hosts=("127.0.0.1",),

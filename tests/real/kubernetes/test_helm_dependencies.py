@@ -17,7 +17,7 @@ from foretell.system.checkout_provider import CheckoutTree
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.git import Files, write_files
-from tests.support.kubernetes.api_server import FindProgram
+from tests.support.kubernetes.api_server import FindTool
 from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import CANARY, CHART, Planner, join_details
 
@@ -47,8 +47,8 @@ CHARTS = {
 
 
 @pytest.fixture(params=["helm4", "helm3"])
-def helm(request: pytest.FixtureRequest, real_program: FindProgram) -> Path:
-    return real_program(request.param)
+def helm(request: pytest.FixtureRequest, real_tool: FindTool) -> Path:
+    return real_tool(request.param)
 
 
 def run_helm(helm: Path, *arguments: str | Path) -> str:

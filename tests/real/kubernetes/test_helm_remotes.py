@@ -35,7 +35,7 @@ from tests.support.helm.remote import (
 from tests.support.kubernetes.gitops import join_details
 
 HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 async def run_plan(tools: AgentTools, config: JsonObject) -> Done:
@@ -269,7 +269,7 @@ async def test_a_missing_release_is_a_new_target(
 
 
 @pytest.mark.parametrize(("reference", "key"), [("EXEC", "exec"), ("FILES", "tokenFile")])
-async def test_a_kubeconfig_that_runs_programs_or_reads_files_is_refused(
+async def test_a_kubeconfig_that_runs_tools_or_reads_files_is_refused(
     tools: AgentTools, archive: Path, reference: str, key: str
 ) -> None:
     with pytest.raises(AgentRejected, match=key):

@@ -119,11 +119,11 @@ def make_manifest(kind: str, name: str, annotations: Mapping[str, str]) -> dict[
 @pytest.fixture(params=["helm4", "helm3"])
 def release(
     request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     kubernetes: Kubernetes,
     tmp_path: Path,
 ) -> Release:
-    return Release(real_program(request.param), kubernetes, tmp_path, f"r{uuid4().hex[:8]}")
+    return Release(real_tool(request.param), kubernetes, tmp_path, f"r{uuid4().hex[:8]}")
 
 
 MOVES = [

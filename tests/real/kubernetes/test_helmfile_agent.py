@@ -53,11 +53,11 @@ def helmfile(*releases: dict[str, Any], start: str = ENVIRONMENTS, **fields: Any
 
 
 @pytest.fixture
-async def planner(real_program: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[Planner]:
+async def planner(real_tool: Callable[[str], Path], tmp_path: Path) -> AsyncIterator[Planner]:
     settings = make_settings(
-        helm=real_program("helm4"),
-        helmfile=real_program("helmfile"),
-        kustomize=real_program("kustomize"),
+        helm=real_tool("helm4"),
+        helmfile=real_tool("helmfile"),
+        kustomize=real_tool("kustomize"),
         cache_dir=tmp_path / "cache",
     )
     async with agent_tools(settings) as tools:
@@ -272,8 +272,8 @@ async def test_a_hook_that_a_template_hides_does_not_run(planner: Planner, tmp_p
 
 
 async def test_the_copy_has_no_executable_for_the_loader(planner: Planner) -> None:
-    files = {**helmfile(release()), "program": "\x7fELF"}
-    done = await plan(planner, files, {"web.yaml.gotmpl": 'a: {{ isFile "program" }}'})
+    files = {**helmfile(release()), "tool": "\x7fELF"}
+    done = await plan(planner, files, {"web.yaml.gotmpl": 'a: {{ isFile "tool" }}'})
     assert "a: false" in done.results[0].proposed
 
 

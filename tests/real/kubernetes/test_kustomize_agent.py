@@ -1,4 +1,4 @@
-"""The agents `kustomize` and `manifests` with the real programs."""
+"""The agents `kustomize` and `manifests` with the real tools."""
 
 import asyncio
 import subprocess
@@ -91,8 +91,8 @@ async def test_a_change_in_a_base_names_its_file(planner: Planner) -> None:
     assert (await planner.kustomize(OVERLAY, {})).results[0].has_changes is False
 
 
-@pytest.mark.parametrize("program", ["kustomize", "kubectl"])
-async def test_the_copy_builds_the_same_as_the_original(program, real_program, tmp_path) -> None:
+@pytest.mark.parametrize("tool", ["kustomize", "kubectl"])
+async def test_the_copy_builds_the_same_as_the_original(tool, real_tool, tmp_path) -> None:
     files = OVERLAY | {
         "tls/kustomization.yaml": "kind: Component\ncommonAnnotations: {tls: 'on'}",
         "overlays/production/patch.yaml": PATCH % "replicas: 3",
@@ -114,9 +114,9 @@ images: [{{name: web, newTag: "1.10"}}]
 configMapGenerator: [{{name: app, files: [config/app.ini, other=app.env], envs: [app.env]}}]
 """)
     write_files(tmp_path / "original", files)
-    command = [real_program("kustomize"), "build", tmp_path / "original/overlays/production"]
+    command = [real_tool("kustomize"), "build", tmp_path / "original/overlays/production"]
     expected = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    settings = make_settings(kustomize=real_program(program), cache_dir=tmp_path / "cache")
+    settings = make_settings(kustomize=real_tool(tool), cache_dir=tmp_path / "cache")
     async with agent_tools(settings) as tools:
         done = await Planner(tools, tmp_path).kustomize(files, {})
     assert done.results[0].proposed == compare("", expected).proposed
@@ -176,16 +176,16 @@ ANNOTATED = {
 
 
 @pytest.mark.parametrize(
-    ("program", "files"),
+    ("tool", "files"),
     [("kustomize", CHART_IN_BASE), ("kubectl", CHART_IN_BASE), ("kustomize", ANNOTATED)],
     ids=["charts in 5.8", "charts in 5.7", "buildMetadata"],
 )
 async def test_the_output_is_that_of_the_installed_kustomize(
-    real_program: Callable[[str], Path], tmp_path: Path, program: str, files: dict[str, str]
+    real_tool: Callable[[str], Path], tmp_path: Path, tool: str, files: dict[str, str]
 ) -> None:
-    kustomize, helm, files = real_program(program), real_program("helm3"), OVERLAY | files
+    kustomize, helm, files = real_tool(tool), real_tool("helm3"), OVERLAY | files
     write_files(tmp_path / "repository", files)
-    command = [kustomize, "build" if program == "kustomize" else "kustomize", "overlays/production"]
+    command = [kustomize, "build" if tool == "kustomize" else "kustomize", "overlays/production"]
     command += ["--enable-helm", f"--helm-command={helm}", "--load-restrictor=LoadRestrictionsNone"]
     output = await asyncio.to_thread(subprocess.check_output, command, cwd=tmp_path / "repository")
     settings = make_settings(helm=helm, kustomize=kustomize, cache_dir=tmp_path / "cache")

@@ -1,4 +1,4 @@
-"""No program runs for nothing, and the report is the same as if it had."""
+"""No tool runs for nothing, and the report is the same as if it had."""
 
 import json
 from collections import Counter
@@ -46,9 +46,9 @@ CRD = json.dumps(
 
 @dataclass
 class Work:
-    """The runs of each program, the builds as (folder, tracks origins), and each step's input."""
+    """The runs of each tool, the builds as (folder, tracks origins), and each step's input."""
 
-    programs: Counter[str] = field(default_factory=Counter)
+    tools: Counter[str] = field(default_factory=Counter)
     builds: Counter[tuple[str, bool]] = field(default_factory=Counter)
     large_steps: Counter[str] = field(default_factory=Counter)
 
@@ -66,7 +66,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Work:
             work.large_steps[name.split("'")[1]] += 1
         return await send(self, request, name, timeout)
 
-    monkeypatch.setattr(process, "log_program", lambda name, _: work.programs.update([name]))
+    monkeypatch.setattr(process, "log_tool", lambda name, _: work.tools.update([name]))
     monkeypatch.setattr(renderer, "run_kustomize", build)
     monkeypatch.setattr(sandbox.Sandbox, "_send_request", send_request)
     return work
@@ -128,7 +128,7 @@ async def test_only_a_function_makes_helm_run_again(
     shop: Shop, work: Work, files: dict[str, str], runs: int
 ) -> None:
     assert (await plan(shop, CHART | files, {TEMPLATE: BLUE})).changes
-    assert work.programs["helm template"] == runs
+    assert work.tools["helm template"] == runs
 
 
 @pytest.mark.parametrize(("api", "walks"), [("other.test/v1", 1), ("example.com/v1", 2)])
@@ -148,7 +148,7 @@ async def test_large_crds_cross_the_sandbox_only_to_be_parsed_and_compared(
     }
     result = await shop.plan_pull_request(shop.propose(files, {TEMPLATE: BLUE}), "--no-validate")
     assert len(result.changes) == 1
-    assert work.programs["helm template"] == 2 * walks
+    assert work.tools["helm template"] == 2 * walks
     assert work.large_steps["read release output"] == 2 * walks
     assert not work.large_steps.keys() & {"read objects", "follow", "list lookup keys"}
 

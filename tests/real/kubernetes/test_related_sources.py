@@ -1,4 +1,4 @@
-"""A plan renders few related sources with a remote chart, and says why each program ran."""
+"""A plan renders few related sources with a remote chart, and says why each tool ran."""
 
 import json
 import logging
@@ -12,8 +12,8 @@ import structlog
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.reasons import Reason
-from foretell.system import program_log
-from foretell.system.log import forward_program_log
+from foretell.system import tool_log
+from foretell.system.log import forward_tool_log
 from foretell.testing.agents import plan_until_done
 from foretell.text.yaml import dump
 from tests.support.git import Files
@@ -33,8 +33,8 @@ SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }
 
 
 @pytest.fixture
-async def planner(real_program, tmp_path: Path) -> AsyncIterator[Planner]:
-    async with open_counting_planner(real_program, tmp_path) as planner:
+async def planner(real_tool, tmp_path: Path) -> AsyncIterator[Planner]:
+    async with open_counting_planner(real_tool, tmp_path) as planner:
         yield planner
 
 
@@ -116,21 +116,21 @@ async def test_the_order_of_keys_is_found_with_two_more_renders(
 
 @pytest.fixture
 def debug_log() -> Iterator[list[structlog.typing.EventDict]]:
-    level = program_log.LOGGER.level
-    forward_program_log(logging.DEBUG)
+    level = tool_log.LOGGER.level
+    forward_tool_log(logging.DEBUG)
     with structlog.testing.capture_logs() as events:
         yield events
-    program_log.LOGGER.setLevel(level)
+    tool_log.LOGGER.setLevel(level)
 
 
-async def test_the_debug_log_has_a_reason_for_each_program_and_no_secret(
+async def test_the_debug_log_has_a_reason_for_each_tool_and_no_secret(
     planner: Planner, remote: FakeRemote, debug_log: list[structlog.typing.EventDict]
 ) -> None:
     files = dict(make_shop(planner, remote, 1))
     secret = manifest("Secret", "db", stringData={"password": CANARY})
     files["cluster/all.yaml"] = secret + str(files["cluster/all.yaml"]).replace("other0", CANARY)
     await planner.commit(files, make_api("flag"), allowedSources=[remote.url])
-    reasons = {event["program"]: event["reason"] for event in debug_log}
+    reasons = {event["tool"]: event["reason"] for event in debug_log}
     assert reasons["helm template"] == (
         "a deployer of kind Application in cluster/all.yaml: a check needs it, because it shares a "
         "namespace with the change"

@@ -40,9 +40,9 @@ Render = Callable[..., str]
 
 @pytest.fixture(params=["helm3", "helm4"])
 def render(
-    request: pytest.FixtureRequest, real_program: Callable[[str], Path], tmp_path: Path
+    request: pytest.FixtureRequest, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> Render:
-    helm = str(real_program(request.param))
+    helm = str(real_tool(request.param))
 
     def run(*arguments: str) -> str:
         process = subprocess.run(

@@ -20,10 +20,10 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check, Finding
 from foretell.model.result import Done
 from foretell.system.api_server import ApiServer, ApiServers
-from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.settings import Settings
+from foretell.system.toolchain import Toolchain
 from foretell.testing.agents import agent_tools
 from tests.support.git import write_files
 from tests.support.kubernetes.gitops import CANARY, URL, Planner, manifest
@@ -137,11 +137,11 @@ class Validate:
 
 
 @pytest.fixture(scope="module")
-def validate(api_server_programs: Path) -> Iterator[Validate]:
+def validate(api_server_tools: Path) -> Iterator[Validate]:
     with asyncio.Runner() as runner, pytest.MonkeyPatch.context() as patch:
-        patch.setenv("KUBEBUILDER_ASSETS", str(api_server_programs))
+        patch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
         patch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
-        servers = ApiServers(Programs(Settings(download_programs=False)))
+        servers = ApiServers(Toolchain(Settings(download_tools=False)))
         yield Validate(runner, servers)
         runner.run(servers.aclose())
 
@@ -392,7 +392,7 @@ def test_equal_edits_in_other_namespaces_need_no_server(validate: Validate) -> N
 
     before, after = web(), web(resources=memory("5Gi"))
     validate.find([before], [after])
-    offline = ApiServers(Programs(Settings(download_programs=False)))
+    offline = ApiServers(Toolchain(Settings(download_tools=False)))
     offline.results = validate.servers.results
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("KUBEBUILDER_ASSETS")
@@ -496,7 +496,7 @@ def test_the_kinds_of_deployers_need_no_crd(validate: Validate) -> None:
 @pytest.mark.parametrize(("spec", "pulls"), [({"size": 9}, ["zoo-keeper"]), ({"image": "b"}, [])])
 def test_a_remote_chart_provides_the_crd(
     validate: Validate,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     spec: Object,
@@ -527,7 +527,7 @@ def test_a_remote_chart_provides_the_crd(
     )
 
     async def plan() -> Done:
-        settings = Settings(cache_dir=tmp_path / "cache", helm=real_program("helm4"))
+        settings = Settings(cache_dir=tmp_path / "cache", helm=real_tool("helm4"))
         async with agent_tools(settings) as tools:
             planner = Planner(replace(tools, api_servers=validate.servers), tmp_path)
             return await planner.commit(before | {"cluster/a.yaml": "".join(applications)}, after)

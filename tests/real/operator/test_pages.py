@@ -61,10 +61,10 @@ async def test_a_workspace_sees_its_own_waiting_plans_in_order(cluster, manager_
 
 
 async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the_plan(
-    cluster, manager_client, fleet, real_program, tmp_path
+    cluster, manager_client, fleet, real_tool, tmp_path
 ):
     pool = Scenario(cluster, manager_client, POOL)
-    namespace, tofu = pool.namespace, real_program("tofu")
+    namespace, tofu = pool.namespace, real_tool("tofu")
     await pool.create(source={"image": "pool"}, variables={})
     cluster.run_jobs(namespace)
     await pool.export_network("new")

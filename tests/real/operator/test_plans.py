@@ -602,14 +602,10 @@ async def test_foreground_deletion_keeps_the_state_until_the_destroy_succeeds(ma
 
 
 @pytest.mark.parametrize("runtime", ["tofu", "terraform"])
-async def test_deleting_the_namespace_keeps_the_first_state(
-    scenario, cluster, real_program, runtime
-):
+async def test_deleting_the_namespace_keeps_the_first_state(scenario, cluster, real_tool, runtime):
     await scenario.create()
     # The Job has written the state, but the operator hasn't seen the Job end.
-    result = cluster.run_pod(
-        scenario.namespace, scenario.job, scenario.module, real_program(runtime)
-    )
+    result = cluster.run_pod(scenario.namespace, scenario.job, scenario.module, real_tool(runtime))
     assert result["changes"]["add"] == 3
     cluster.api.request_json("DELETE", f"/api/v1/namespaces/{scenario.namespace.name}")
     path, probe = scenario.namespace.path("ConfigMap"), {"metadata": {"generateName": "probe"}}

@@ -69,14 +69,14 @@ def check_destroy_with_a_terminating_state(cluster: Cluster) -> None:
 
 
 @pytest.fixture
-def new_cluster(real_program) -> Iterator[Cluster]:
-    with start_cluster(real_program, has_operator=True) as cluster:
+def new_cluster(real_tool) -> Iterator[Cluster]:
+    with start_cluster(real_tool, has_operator=True) as cluster:
         yield cluster
 
 
-def test_the_tutorial_has_the_real_output(cluster_with_operator, new_cluster, real_program):
+def test_the_tutorial_has_the_real_output(cluster_with_operator, new_cluster, real_tool):
     cluster, text = cluster_with_operator, TUTORIAL.read_text()
-    definitions = [format_export(cluster, new_cluster, real_program("clusterctl"))]
+    definitions = [format_export(cluster, new_cluster, real_tool("clusterctl"))]
 
     def check(step: re.Match[str]) -> str:
         current = new_cluster if SWITCH_CLUSTER in definitions else cluster

@@ -208,8 +208,8 @@ async def test_a_shallow_clone_says_how_to_recognize_a_revert(shop: Shop) -> Non
     assert "fetch-depth: 0" in run.comment
 
 
-async def test_terraform_code_without_an_effect_needs_review(shop: Shop, real_program) -> None:
-    shop.monkeypatch.setenv("PATH", str(real_program("tofu").parent), prepend=":")
+async def test_terraform_code_without_an_effect_needs_review(shop: Shop, real_tool) -> None:
+    shop.monkeypatch.setenv("PATH", str(real_tool("tofu").parent), prepend=":")
     inventory = "discovery: {overrides: {'agent:terraform': {plan: {enabled: true}}}}"
     files = {
         "foretell.yaml": inventory,

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from foretell.cli import app
-from foretell.errors import ProgramUnusable
+from foretell.errors import ToolUnusable
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import NOT_VALIDATED, Check
 from foretell.reasons import Reason
 from foretell.system import process
-from foretell.system.programs import Programs
+from foretell.system.toolchain import Toolchain
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, URL, App, write_argo_cd, write_flux
 from tests.support.git import SUBMODULE, Files
@@ -79,19 +79,19 @@ def propose_update_behind_lists(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("fault", ["timeout", "kill"])
-async def test_each_run_of_a_program_can_fail_without_hiding_a_change(
+async def test_each_run_of_a_tool_can_fail_without_hiding_a_change(
     shop: Shop, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
     propose_update_behind_lists(shop)
-    programs: list[str] = []
+    toolchain: list[str] = []
     failing_run, wait = 0, process._Child._wait_within_limits
 
     async def wait_or_fail(child: Any, running: Any) -> int:
         returncode = await wait(child, running)
         if (child.name, fault) == ("git", "timeout"):  # that is retried after a delay
             return returncode
-        programs.append(child.name)
-        if len(programs) != failing_run:
+        toolchain.append(child.name)
+        if len(toolchain) != failing_run:
             return returncode
         if fault == "timeout":
             raise process.TimedOut(f"{child.name} did not finish")
@@ -100,7 +100,7 @@ async def test_each_run_of_a_program_can_fail_without_hiding_a_change(
     monkeypatch.setattr(process._Child, "_wait_within_limits", wait_or_fail)
 
     async def plan_anew() -> tuple[int, str]:
-        programs.clear()
+        toolchain.clear()
         monkeypatch.setenv("FORETELL_CACHE_DIR", str(shop.folder / f"cache-{failing_run}"))
         code = await asyncio.to_thread(
             app.run, ["plan", "--base=main", "--head=HEAD", "-omarkdown"]
@@ -110,8 +110,8 @@ async def test_each_run_of_a_program_can_fail_without_hiding_a_change(
 
     _, healthy = await plan_anew()
     assert "1.0.1 on prod and staging" in healthy
-    assert {"helm", "kustomize"} <= set(programs)
-    for failing_run in range(1, len(programs) + 1):
+    assert {"helm", "kustomize"} <= set(toolchain)
+    for failing_run in range(1, len(toolchain) + 1):
         code, text = await plan_anew()
         if text != healthy:
             assert ("did not finish" if fault == "timeout" else "was killed") in text, failing_run
@@ -119,22 +119,22 @@ async def test_each_run_of_a_program_can_fail_without_hiding_a_change(
             assert "on its own" not in text
 
 
-def remove_program(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    find = Programs.find
+def remove_tool(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    find = Toolchain.find
 
-    async def find_others(programs: Programs, program: Any, *args: Any) -> Any:
-        if program.name == name:
-            raise ProgramUnusable(f"{name} can't be downloaded")
-        return await find(programs, program, *args)
+    async def find_others(toolchain: Toolchain, tool: Any, *args: Any) -> Any:
+        if tool.name == name:
+            raise ToolUnusable(f"{name} can't be downloaded")
+        return await find(toolchain, tool, *args)
 
-    monkeypatch.setattr(Programs, "find", find_others)
+    monkeypatch.setattr(Toolchain, "find", find_others)
 
 
 @pytest.mark.parametrize("write", ROUTES.values())
 async def test_without_helm_the_check_fails(
     shop: Shop, monkeypatch, write: Callable[..., Files]
 ) -> None:
-    remove_program(monkeypatch, "helm")
+    remove_tool(monkeypatch, "helm")
     run = await shop.plan(write({"web": App()}), {"charts/web/templates/new.yaml": "{{ if }}"})
     assert run.code == 1
     assert "helm can't be downloaded" in run.comment
@@ -142,7 +142,7 @@ async def test_without_helm_the_check_fails(
 
 async def test_without_an_api_server_the_comment_says_so_openly(shop: Shop, monkeypatch) -> None:
     monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    remove_program(monkeypatch, "kube-apiserver")
+    remove_tool(monkeypatch, "kube-apiserver")
     run = await shop.plan(write_flux({"web": App()}), write_flux({"web": App({"replicas": 3})}))
     assert (run.code, run.risk) == (0, "review")
     assert Check.NOT_CHECKED in [finding["check"] for finding in run.findings]

@@ -561,10 +561,10 @@ LEGITIMATE = {
 
 
 @pytest.fixture(autouse=True)
-def programs(real_program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setenv("FORETELL_HELMFILE", str(real_program("helmfile")))
-    for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
-        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+def tools(real_tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setenv("FORETELL_HELMFILE", str(real_tool("helmfile")))
+    for name, tool in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_tool(tool)))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.setenv("PASSWORD", CANARY)
@@ -628,19 +628,17 @@ def requests() -> Iterator[tuple[int, list[str]]]:
         server.shutdown()
 
 
-async def test_the_head_gets_no_secret_url_or_program(
-    plan, requests, tmp_path, monkeypatch
-) -> None:
+async def test_the_head_gets_no_secret_url_or_tool(plan, requests, tmp_path, monkeypatch) -> None:
     port, paths = requests
     monkeypatch.setenv("FORETELL_PRIVATE_HOSTS", "127.0.0.1")
-    program = tmp_path / "program"
-    program.write_text(f"#!/bin/sh\ntouch {tmp_path}/ran")
-    program.chmod(0o755)
+    tool = tmp_path / "tool"
+    tool.write_text(f"#!/bin/sh\ntouch {tmp_path}/ran")
+    tool.chmod(0o755)
     url = f"http://robot:{{{{ resource.config.password }}}}@127.0.0.1:{port}"
     resources = [EU | {"config": SECRET}]
     hostile = (
         app("url", "helm", repoURL=url),
-        app("code", "terraform", repository={"url": "."}, bin=str(program)),
+        app("code", "terraform", repository={"url": "."}, bin=str(tool)),
     )
     changes = listed(app(), *hostile, resources=resources)
     texts = ("use of repoURL", "use of the agent terraform", "in code and url by `host`")

@@ -85,12 +85,12 @@ def run_conftest(conftest: Path, directory: Path, rego_version: str) -> Any:
 
 @pytest.mark.parametrize("name", DIRECTORIES)
 async def test_the_messages_equal_those_of_conftest(
-    real_program: FindTool, tmp_path: Path, name: str
+    real_tool: FindTool, tmp_path: Path, name: str
 ) -> None:
     rule = load_rule(tmp_path, DIRECTORIES[name])
-    results = run_conftest(real_program("conftest"), tmp_path, name.split()[0])
+    results = run_conftest(real_tool("conftest"), tmp_path, name.split()[0])
 
-    (verdict,) = await make_opa(real_program("opa")).evaluate([rule], POLICY_INPUT)
+    (verdict,) = await make_opa(real_tool("opa")).evaluate([rule], POLICY_INPUT)
 
     assert verdict.status is VerdictStatus.DENIED, verdict.message
     denials = tuple(denial.message for denial in verdict.denials)
@@ -118,10 +118,10 @@ async def test_the_messages_equal_those_of_conftest(
     ],
 )
 async def test_an_unsupported_policy_is_an_error(
-    real_program: FindTool, tmp_path: Path, rego: str, error: str
+    real_tool: FindTool, tmp_path: Path, rego: str, error: str
 ) -> None:
     rule = load_rule(tmp_path, {"team/a.rego": f"package main\n{rego}"})
-    opa = make_opa(real_program("opa"))
+    opa = make_opa(real_tool("opa"))
 
     (verdict,) = await opa.evaluate([rule], POLICY_INPUT)
 
@@ -139,10 +139,10 @@ async def test_an_unsupported_policy_is_an_error(
     ],
 )
 async def test_the_output_has_the_limits_of_a_native_rule(
-    real_program: FindTool, tmp_path: Path, rego: str, error: str
+    real_tool: FindTool, tmp_path: Path, rego: str, error: str
 ) -> None:
     rule = load_rule(tmp_path, {"a.rego": f"package main\n{rego}"})
-    (verdict,) = await make_opa(real_program("opa")).evaluate([rule], POLICY_INPUT)
+    (verdict,) = await make_opa(real_tool("opa")).evaluate([rule], POLICY_INPUT)
     assert error in verdict.message
 
 

@@ -1,4 +1,4 @@
-"""Rules evaluated by the opa program."""
+"""Rules evaluated by OPA."""
 
 import asyncio
 from collections.abc import Callable
@@ -19,14 +19,14 @@ from tests.support.tools.downloads import make_opa
 EXAMPLES = ROOT / "examples" / "policies"
 
 
-class TestOpaProgram(OpaContract):
+class TestOpaTool(OpaContract):
     @pytest.fixture
-    def opa(self, real_program: Callable[[str], Path]) -> Opa:
-        return make_opa(real_program("opa"), replace(LIMITS, timeout=timedelta(seconds=3)))
+    def opa(self, real_tool: Callable[[str], Path]) -> Opa:
+        return make_opa(real_tool("opa"), replace(LIMITS, timeout=timedelta(seconds=3)))
 
 
 async def test_schemas_of_annotations_are_not_downloaded(
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
 ) -> None:
     """This holds even on systems that can't block the network of a child process."""
     connections = []
@@ -39,18 +39,18 @@ async def test_schemas_of_annotations_are_not_downloaded(
         port = server.sockets[0].getsockname()[1]
         schema = f'{{"$ref": "http://127.0.0.1:{port}/schema.json"}}'
         annotation = f"# METADATA\n# scope: package\n# schemas:\n#   - input: {schema}\n"
-        opa = make_opa(real_program("opa"), replace(LIMITS, network=True))
+        opa = make_opa(real_tool("opa"), replace(LIMITS, network=True))
         with pytest.raises(InvalidRequest, match="remote reference loading disabled"):
             await opa.check([make_rule(annotation + ALWAYS_DENY)])
     assert connections == []
 
 
 def test_every_example_passes_its_own_tests(
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setenv("FORETELL_OPA", str(real_program("opa")))
+    monkeypatch.setenv("FORETELL_OPA", str(real_tool("opa")))
     assert run(["policy", "test", str(EXAMPLES)]) == 0
     output = capsys.readouterr().out
     rules = [path for path in EXAMPLES.glob("*.rego") if not path.stem.endswith("_test")]

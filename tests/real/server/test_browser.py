@@ -48,11 +48,11 @@ async def fleet(database: str) -> AsyncIterator[Fleet]:
 
 
 @pytest.fixture
-async def page(fleet: Fleet, real_program: Callable[[str], Path]) -> AsyncIterator[Page]:
+async def page(fleet: Fleet, real_tool: Callable[[str], Path]) -> AsyncIterator[Page]:
     """A browser in which an admin is signed in."""
-    program = real_program("chromium")
+    tool = real_tool("chromium")
     async with serve_locally(fleet.api.app) as address, async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=program, args=["--disable-gpu"])
+        browser = await playwright.chromium.launch(executable_path=tool, args=["--disable-gpu"])
         tab = await browser.new_page(
             base_url=address, permissions=["clipboard-read", "clipboard-write"]
         )

@@ -64,12 +64,12 @@ RULES = (
 
 @dataclass(frozen=True)
 class Helm:
-    program: Path
+    tool: Path
     home: Path
 
     def run(self, *arguments: str, **values: Any) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [self.program, *arguments, "foretell", CHART, "--values=-"],
+            [self.tool, *arguments, "foretell", CHART, "--values=-"],
             input=json.dumps({"image": IMAGE, **values}),
             env={"HOME": str(self.home)},
             capture_output=True,
@@ -88,8 +88,8 @@ class Helm:
 
 
 @pytest.fixture
-def helm(real_program: Callable[[str], Path], tmp_path: Path) -> Helm:
-    return Helm(real_program("helm4"), tmp_path)
+def helm(real_tool: Callable[[str], Path], tmp_path: Path) -> Helm:
+    return Helm(real_tool("helm4"), tmp_path)
 
 
 @pytest.fixture
@@ -112,9 +112,9 @@ def resolve_env(container: Mapping[str, Any], secret: Mapping[str, str]) -> dict
 
 @pytest.mark.parametrize("name", ["helm3", "helm4"])
 def test_it_installs_and_upgrades_in_a_restricted_namespace(
-    real_program: Callable[[str], Path], kubernetes: Kubernetes, tmp_path: Path, name: str
+    real_tool: Callable[[str], Path], kubernetes: Kubernetes, tmp_path: Path, name: str
 ) -> None:
-    helm, namespace = Helm(real_program(name), tmp_path), f"foretell-{name}"
+    helm, namespace = Helm(real_tool(name), tmp_path), f"foretell-{name}"
     metadata = {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     kubernetes.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
     options = f"--namespace={namespace}", f"--kubeconfig={kubernetes.kubeconfig}"
@@ -145,11 +145,11 @@ def read_crds(folder: Path, module: str, *files: str) -> str:
 
 
 def test_the_objects_for_other_operators_match_their_schemas(
-    helm: Helm, kubernetes: Kubernetes, real_program: Callable[[str], Path]
+    helm: Helm, kubernetes: Kubernetes, real_tool: Callable[[str], Path]
 ) -> None:
     def kubectl(*arguments: str, text: str) -> str:
         command = [
-            str(real_program("kubectl")),
+            str(real_tool("kubectl")),
             f"--kubeconfig={kubernetes.kubeconfig}",
             *arguments,
         ]
@@ -320,7 +320,7 @@ def test_an_embedded_database_runs_in_one_pod_without_secrets(
 
 
 def test_foretell_plans_the_chart_and_its_example_rules_deny_only_a_bad_change(
-    helm: Helm, real_program: Callable[[str], Path], tmp_path: Path
+    helm: Helm, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> None:
     repository = tmp_path / "repository"
     shutil.copytree(CHART, repository / "chart")
@@ -344,8 +344,8 @@ def test_foretell_plans_the_chart_and_its_example_rules_deny_only_a_bad_change(
     values.write_text(values.read_text().replace("replicas: 2", "replicas: 1", 1))
 
     settings = {
-        "FORETELL_HELM": str(helm.program),
-        "FORETELL_OPA": str(real_program("opa")),
+        "FORETELL_HELM": str(helm.tool),
+        "FORETELL_OPA": str(real_tool("opa")),
         "FORETELL_CACHE_DIR": str(tmp_path / "cache"),
     }
     process = subprocess.run(

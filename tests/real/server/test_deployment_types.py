@@ -27,8 +27,8 @@ CHANGE = {"app/theme.yaml": make_config_map("theme", "blue")}
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[HostedRepository]:
-    async with host_repository(database, tmp_path, FILES, opa=real_program("opa")) as shop:
+async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
+    async with host_repository(database, tmp_path, FILES, opa=real_tool("opa")) as shop:
         await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])
         yield shop
 

@@ -28,9 +28,9 @@ DELETION = {"chart/templates/flags.yaml": None}
 
 @pytest.fixture(params=["inventory", "repository"])
 async def shop(
-    request: pytest.FixtureRequest, database: str, tmp_path: Path, real_program
+    request: pytest.FixtureRequest, database: str, tmp_path: Path, real_tool
 ) -> AsyncIterator[HostedRepository]:
-    tools = {"helm": real_program("helm4"), "opa": real_program("opa")}
+    tools = {"helm": real_tool("helm4"), "opa": real_tool("opa")}
     async with host_repository(database, tmp_path, FILES, **tools) as shop:
         if request.param == "repository":
             await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])

@@ -15,10 +15,10 @@ from pydantic import SecretStr
 from foretell.engine.store.rows import Job, Step
 from foretell.server.setup import open_backend, serve_metrics
 from foretell.system import api_server
-from foretell.system.programs import Programs
 from foretell.system.scratch import get_scratch_folder
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
+from foretell.system.toolchain import Toolchain
 from tests.support.server.live_server import read_code_block
 from tests.support.waiting import TIMEOUT
 
@@ -38,7 +38,7 @@ RULES = read_code_block("guides/monitoring.md", "groups:")
         ),
     ],
 )
-def test_an_alert_fires(real_program, tmp_path: Path, alert: str, series: str, values: str) -> None:
+def test_an_alert_fires(real_tool, tmp_path: Path, alert: str, series: str, values: str) -> None:
     firing = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
         "eval_time": "30m",
@@ -52,7 +52,7 @@ def test_an_alert_fires(real_program, tmp_path: Path, alert: str, series: str, v
     (tmp_path / "rules.yaml").write_text(RULES)
     (tmp_path / "test.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": [test]}))
     for arguments in (("check", "rules", "rules.yaml"), ("test", "rules", "test.yaml")):
-        subprocess.run([real_program("promtool"), *arguments], cwd=tmp_path, check=True)
+        subprocess.run([real_tool("promtool"), *arguments], cwd=tmp_path, check=True)
 
 
 async def test_a_worker_exports_what_the_alerts_read(database: str, tmp_path: Path) -> None:
@@ -74,12 +74,12 @@ async def test_a_worker_exports_what_the_alerts_read(database: str, tmp_path: Pa
 
 
 async def test_an_idle_api_server_stops(
-    api_server_programs: Path, monkeypatch: pytest.MonkeyPatch
+    api_server_tools: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(api_server, "IDLE_SECONDS", 0)
-    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_programs))
-    settings = Settings(download_programs=False)
-    async with aclosing(api_server.ApiServers(Programs(settings))) as servers:
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+    settings = Settings(download_tools=False)
+    async with aclosing(api_server.ApiServers(Toolchain(settings))) as servers:
         others = set(get_scratch_folder().iterdir())
         async with servers.borrow(""):
             (folder,) = set(get_scratch_folder().iterdir()) - others

@@ -53,9 +53,9 @@ class Server:
 
 
 @pytest.fixture(autouse=True)
-def programs(real_program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    for name, program in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
-        monkeypatch.setenv(f"FORETELL_{name}", str(real_program(program)))
+def tools(real_tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    for name, tool in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
+        monkeypatch.setenv(f"FORETELL_{name}", str(real_tool(tool)))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "pipeline"))
     yield
@@ -63,15 +63,15 @@ def programs(real_program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
 
 
 @pytest.fixture
-async def server(database: str, tmp_path: Path, real_program, monkeypatch) -> AsyncIterator[Server]:
+async def server(database: str, tmp_path: Path, real_tool, monkeypatch) -> AsyncIterator[Server]:
     github = WatchedGithub()
     github.add_repository(REPOSITORY)
     github.add_app(77, "foretell", app_key(), owners=["acme"])
     settings = {
-        "helm": real_program("helm4"),
-        "helmfile": real_program("helmfile"),
-        "kustomize": real_program("kustomize"),
-        "opa": real_program("opa"),
+        "helm": real_tool("helm4"),
+        "helmfile": real_tool("helmfile"),
+        "kustomize": real_tool("kustomize"),
+        "opa": real_tool("opa"),
         "cache_dir": tmp_path / "server",
         "private_hosts": ("127.0.0.1",),
         "validate_objects": False,
@@ -164,7 +164,7 @@ async def test_it_plans_a_helmfile(server: Server, tmp_path) -> None:
     assert "a: edited" in comment
 
 
-async def test_a_repository_chooses_no_url_secret_program_or_rule(server: Server, tmp_path) -> None:
+async def test_a_repository_chooses_no_url_secret_tool_or_rule(server: Server, tmp_path) -> None:
     tag = "{{ version.tag }}"
     configs = {
         "secret": ("helm", {"chart": "charts/web", "values": {"a": {"env": "SHOP_REPOSITORY"}}}),

@@ -78,7 +78,7 @@ class Shop:
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_program, monkeypatch) -> AsyncIterator[Shop]:
+async def shop(database: str, tmp_path: Path, real_tool, monkeypatch) -> AsyncIterator[Shop]:
     files = {
         "charts/web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
         "inventory.yaml": INVENTORY,
@@ -92,7 +92,7 @@ async def shop(database: str, tmp_path: Path, real_program, monkeypatch) -> Asyn
             "SHOP_REPOSITORY", url.replace("//", f"//robot:{CANARY}@") + "/shop/.git"
         )
         async with run_server(
-            database, tmp_path, helm=real_program("helm4"), opa=real_program("opa")
+            database, tmp_path, helm=real_tool("helm4"), opa=real_tool("opa")
         ) as server:
             (await server.apply("shop", INVENTORY)).raise_for_status()
             yield Shop(server, branches)

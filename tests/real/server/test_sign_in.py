@@ -33,7 +33,7 @@ async def sign_in(page: Page, url: str, user: str) -> None:
 
 
 async def test_a_member_of_a_team_overrides_and_others_are_refused(
-    gitea: Gitea, real_program: Callable[[str], Path], database: str
+    gitea: Gitea, real_tool: Callable[[str], Path], database: str
 ) -> None:
     (port,) = find_free_ports(1)
     url = f"http://localhost:{port}"  # another site than Gitea, so that SameSite applies
@@ -45,7 +45,7 @@ async def test_a_member_of_a_team_overrides_and_others_are_refused(
         installation.env |= {
             "FORETELL_DATABASE_URL": database,
             "FORETELL_SECRET_KEY": "k" * 32,
-            "FORETELL_OPA": str(real_program("opa")),
+            "FORETELL_OPA": str(real_tool("opa")),
             "FORETELL_LOG_LEVEL": "debug",
             "FORETELL_PUBLIC_URL": url,
             "FORETELL_SIGN_IN_ISSUER": gitea.url,
@@ -59,10 +59,8 @@ async def test_a_member_of_a_team_overrides_and_others_are_refused(
         plan_url = f"{url}/w/shop/web/plans/{plan['id']}?group={plan['targets'][0]['id']}"
 
         async with async_playwright() as playwright:
-            program = real_program("chromium")
-            browser = await playwright.chromium.launch(
-                executable_path=program, args=["--disable-gpu"]
-            )
+            tool = real_tool("chromium")
+            browser = await playwright.chromium.launch(executable_path=tool, args=["--disable-gpu"])
             page = await browser.new_page()
             page.set_default_timeout(TIMEOUT_MS)
             await sign_in(page, plan_url, VISITOR)

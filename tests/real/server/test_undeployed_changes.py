@@ -29,11 +29,11 @@ FILES = {
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[HostedRepository]:
+async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
     tools = {
-        "helm": real_program("helm4"),
-        "kustomize": real_program("kustomize"),
-        "opa": real_program("opa"),
+        "helm": real_tool("helm4"),
+        "kustomize": real_tool("kustomize"),
+        "opa": real_tool("opa"),
     }
     async with host_repository(database, tmp_path, FILES, **tools) as shop:
         await shop.apply_agent("helm", {"chart": "chart"}, policies=[NO_DELETES])
@@ -173,12 +173,12 @@ async def test_argo_cd_compares_with_the_merge_base(
     assert list(argocd.applications) == ["web"]
 
 
-async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real_program) -> None:
+async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real_tool) -> None:
     files = {
         "stack/main.tf": 'module "queue" { source = "../queue" }',
         "queue/main.tf": 'resource "terraform_data" "queue" {}',
     }
-    settings = {"terraform": real_program("tofu")}
+    settings = {"terraform": real_tool("tofu")}
     async with host_repository(database, tmp_path, files, **settings) as shop:
         await shop.apply_agent("terraform", {"repository": {"url": shop.url, "path": "stack"}})
 

@@ -26,9 +26,9 @@ def make_release(version: str) -> str:
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_program) -> AsyncIterator[HostedRepository]:
+async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
     files = {"app/redis.yaml": make_release("1.0.0"), "app/theme.yaml": make_config_map("theme")}
-    tools = {"helm": real_program("helm4"), "opa": real_program("opa")}
+    tools = {"helm": real_tool("helm4"), "opa": real_tool("opa")}
     async with host_repository(database, tmp_path, files, **tools) as shop:
         yield shop
 

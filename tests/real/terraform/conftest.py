@@ -14,12 +14,12 @@ from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
 
 @pytest.fixture
-def program(
+def tool(
     request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     monkeypatch: pytest.MonkeyPatch,
 ) -> Path:
-    path = real_program(getattr(request, "param", "tofu"))
+    path = real_tool(getattr(request, "param", "tofu"))
     monkeypatch.setenv("FORETELL_TERRAFORM", str(path))
     return path
 

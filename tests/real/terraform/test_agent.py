@@ -1,4 +1,4 @@
-"""The agent `terraform` with the real programs, without providers or network."""
+"""The agent `terraform` with the real tools, without providers or network."""
 
 import asyncio
 import fcntl
@@ -40,18 +40,18 @@ CANARY = "canary-8d1f-secret"
 KEY = "k" * 32
 SECRET = "S3cr3t-Value-42"
 OPENTOFU_ONLY = pytest.mark.parametrize("harness", ["tofu"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
 async def harness(
-    request: pytest.FixtureRequest, real_program: Callable[[str], Path], tmp_path: Path
+    request: pytest.FixtureRequest, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> AsyncIterator[TerraformHarness]:
-    program = real_program(request.param)
-    settings = make_settings(terraform=program, cache_dir=tmp_path / "cache")
+    tool = real_tool(request.param)
+    settings = make_settings(terraform=tool, cache_dir=tmp_path / "cache")
     environ = {"TOKEN": CANARY, "PLAN_KEY": KEY, "TF_VAR_password": SECRET}
     async with agent_tools(settings, trusted=True, environ=environ) as tools:
-        yield TerraformHarness(program, tmp_path, tools)
+        yield TerraformHarness(tool, tmp_path, tools)
 
 
 @OPENTOFU_ONLY
@@ -149,7 +149,7 @@ NUMBER = 'variable "n" {\n  default = 1\n}\n'
 async def test_a_failed_plan_is_an_error(harness: TerraformHarness) -> None:
     harness.apply(resource_block("old"))
     error = await harness.get_plan_error(NUMBER + resource_block("a", PRECONDITION))
-    assert f"{harness.program.name} plan failed" in error.message
+    assert f"{harness.tool.name} plan failed" in error.message
     assert "n must be two" in error.message
     assert isinstance(error, AgentRejected)
 
@@ -215,7 +215,7 @@ check "c" {
     assert "n is not two" in str(get_result(outcome).diff)
 
 
-async def test_no_changes_agrees_with_the_program(harness: TerraformHarness) -> None:
+async def test_no_changes_agrees_with_the_tool(harness: TerraformHarness) -> None:
     harness.apply(resource_block(body='input = "x"'))
     outcome = await harness.plan(resource_block(body='input = "x"'))
     assert get_result(outcome).has_changes is False
@@ -240,7 +240,7 @@ async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
         + resource_block("b")
         + 'output "o" {\n  value = terraform_data.b.id\n}\n'
     )
-    assert harness.run_program("plan", "-target=terraform_data.a", "-out=p", cwd=folder) == 0
+    assert harness.run_tool("plan", "-target=terraform_data.a", "-out=p", cwd=folder) == 0
     plan_json = harness.read_output("show", "-json", "p", cwd=folder)
     converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
@@ -262,7 +262,7 @@ async def test_a_new_workspace_is_planned_but_not_created(harness: TerraformHarn
 async def test_each_workspace_has_its_own_state(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     folder = harness.folder / "applied"
-    assert harness.run_program("workspace", "new", "eu", cwd=folder) == 0
+    assert harness.run_tool("workspace", "new", "eu", cwd=folder) == 0
     assert get_result(await harness.plan(resource_block())).has_changes is False
     ((_, action, _),) = list_changes(await harness.plan(resource_block(), workspace="eu"))
     assert action == "add"
@@ -374,7 +374,7 @@ async def test_a_missing_provider_is_an_error_that_names_it(harness: TerraformHa
         '      source = "registry.invalid/acme/gone"\n    }\n  }\n}\n'
     )
     error = await harness.get_plan_error(provider + 'resource "gone_thing" "a" {}\n')
-    assert f"{harness.program.name} init failed" in error.message
+    assert f"{harness.tool.name} init failed" in error.message
     assert "registry.invalid" in error.message
 
 
@@ -388,11 +388,11 @@ async def test_a_removed_target_shows_what_would_be_destroyed(harness: Terraform
     assert [action for _, action, _ in list_changes(outcome)] == ["delete"]
 
 
-# The program's input and output.
+# The tool's input and output.
 
 
 @OPENTOFU_ONLY
-async def test_only_named_variables_reach_the_program(
+async def test_only_named_variables_reach_the_tool(
     harness: TerraformHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FORETELL_SECRET_KEY", CANARY)
@@ -437,7 +437,7 @@ async def test_the_hash_can_be_computed_with_the_key(harness: TerraformHarness) 
     harness.apply(resource_block())
     folder = harness.folder / "applied"
     (folder / "main.tf").write_text(BACKEND + resource_block(body="input = 1.50"))
-    assert harness.run_program("plan", "-out=p", cwd=folder) == 0
+    assert harness.run_tool("plan", "-out=p", cwd=folder) == 0
     expected = hash_plan(parse(harness.read_output("show", "-json", "p", cwd=folder)), KEY.encode())
     result = get_result(
         await harness.plan(resource_block(body="input = 1.50"), planKey={"env": "PLAN_KEY"})
@@ -474,7 +474,7 @@ def write_provider(folder: Path) -> str:
 def mirror_harness(harness: TerraformHarness, tmp_path: Path) -> TerraformHarness:
     environ = {"TF_CLI_CONFIG_FILE": str(tmp_path / "registry" / "cli.tfrc")}
     tools = replace(harness.tools, secrets=SecretResolver(environ, None))
-    return TerraformHarness(harness.program, tmp_path, tools)
+    return TerraformHarness(harness.tool, tmp_path, tools)
 
 
 async def test_locked_providers_are_shared_and_never_changed(
@@ -494,7 +494,7 @@ async def test_locked_providers_are_shared_and_never_changed(
     assert not providers.exists(), "providers are shared only if a lock file pins them"
     module = harness.repository / "infra"
     mirror = f"-fs-mirror={registry}"
-    assert harness.run_program("providers", "lock", mirror, cwd=module) == 0
+    assert harness.run_tool("providers", "lock", mirror, cwd=module) == 0
     await plan_until_provider_fails()
     (shared,) = providers.iterdir()
     files = {path: path.stat() for path in shared.rglob("*")}

@@ -1,4 +1,4 @@
-"""`foretell apply` with the real programs, on the files of its how-to."""
+"""`foretell apply` with the real tools, on the files of its how-to."""
 
 import asyncio
 import os
@@ -44,17 +44,17 @@ MODULE, STATE = Path("infra/main.tf"), Path("infra/terraform.tfstate")
 DIFFERENCE = "  terraform_data.database: different values for input\n"
 Foretell = Callable[..., str]
 OPENTOFU_ONLY = pytest.mark.parametrize("foretell", ["tofu"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
-def foretell(request, real_program, tmp_path: Path, monkeypatch, capfd) -> Foretell:
+def foretell(request, real_tool, tmp_path: Path, monkeypatch, capfd) -> Foretell:
     """Return a function that runs a command, and searches its output and files for secrets."""
     monkeypatch.chdir(tmp_path)
     MODULE.parent.mkdir()
     MODULE.write_text(MAIN)
     for name, value in {
-        "FORETELL_TERRAFORM": real_program(request.param),
+        "FORETELL_TERRAFORM": real_tool(request.param),
         "FORETELL_CACHE_DIR": tmp_path / "cache",
         "FORETELL_DATA_DIR": tmp_path / "data",
         "CHECKPOINT_DISABLE": 1,
@@ -163,7 +163,7 @@ def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monke
 
 
 @OPENTOFU_ONLY
-def test_the_program_does_not_get_the_key(foretell: Foretell) -> None:
+def test_the_tool_does_not_get_the_key(foretell: Foretell) -> None:
     dump = 'provisioner local-exec { command = "env > ../environment; env; false" }'
     MODULE.write_text(f"resource terraform_data a {{\n{dump}\n}}")
     command = f"apply infra --allow-provisioners --expect-plan {hash_plan(foretell)}"

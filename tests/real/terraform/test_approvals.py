@@ -145,9 +145,9 @@ class Repository:
 
 
 @pytest.fixture
-def repo(real_program, tmp_path: Path, cache_with_opa, monkeypatch, capfd) -> Iterator[Repository]:
+def repo(real_tool, tmp_path: Path, cache_with_opa, monkeypatch, capfd) -> Iterator[Repository]:
     for name, value in {
-        "FORETELL_TERRAFORM": real_program("tofu"),
+        "FORETELL_TERRAFORM": real_tool("tofu"),
         "FORETELL_CACHE_DIR": cache_with_opa,
         "FORETELL_DATA_DIR": tmp_path / "data",
         "PLAN_KEY": KEY,

@@ -26,13 +26,13 @@ def write_database(shop: StackRepository, backend: str, count: str) -> None:
 
 
 def test_a_workspace_that_the_code_names_is_planned_and_the_others_are_unknown(
-    shop: StackRepository, program: Path, plan: Plan
+    shop: StackRepository, tool: Path, plan: Plan
 ) -> None:
     write_database(
         shop, f'workspace_dir = "{shop.states}"', 'terraform.workspace == "prod" ? 1 : 0'
     )
     for arguments in (["init"], ["workspace", "new", "prod"], ["apply", "-auto-approve"]):
-        shop.run(program, "db", *arguments)
+        shop.run(tool, "db", *arguments)
     shop.commit()
     shop.replace("live/db/main.tf", '"database"', '"orders"')
     targets = plan()
@@ -43,14 +43,14 @@ def test_a_workspace_that_the_code_names_is_planned_and_the_others_are_unknown(
 
 
 def test_files_for_variables_and_the_backend_survive_a_rename(
-    shop: StackRepository, program: Path, plan: Plan
+    shop: StackRepository, tool: Path, plan: Plan
 ) -> None:
     write_database(shop, "", "var.replicas")
     shop.write("live/db/env/prod.tfvars.json", '{"replicas": 1}')
     shop.write("live/db/env/prod.local.tfbackend", f'path = "{shop.states}/prod"')
     shop.write(".opentofu-version", "1.6.2\n")
-    shop.run(program, "db", "init", "-backend-config=env/prod.local.tfbackend")
-    shop.run(program, "db", "apply", "-auto-approve", "-var-file=env/prod.tfvars.json")
+    shop.run(tool, "db", "init", "-backend-config=env/prod.local.tfbackend")
+    shop.run(tool, "db", "apply", "-auto-approve", "-var-file=env/prod.tfvars.json")
     shop.commit()
     shop.git("mv", "live/db", "live/orders")
     shop.write("live/orders/cache.tf", 'resource "terraform_data" "cache" {}')
@@ -75,7 +75,7 @@ def test_an_input_that_git_ignores_makes_a_stack_unknown(
     assert re.findall(r"live/db/[\w./]*\w", details) == [ignored_path]
 
 
-@pytest.mark.usefixtures("program")
+@pytest.mark.usefixtures("tool")
 def test_the_values_of_an_atlantis_workflow_are_passed(shop: StackRepository, plan: Plan) -> None:
     workflow = "{default: {plan: {steps: [{plan: {extra_args: [-var, replicas=2]}}]}}}"
     shop.write("atlantis.yaml", f"projects: [{{dir: live/db}}]\nworkflows: {workflow}")
@@ -85,14 +85,14 @@ def test_the_values_of_an_atlantis_workflow_are_passed(shop: StackRepository, pl
 
 
 def test_a_deleted_block_takes_its_guard_along(
-    repository: StackRepository, program: Path, plan: Plan
+    repository: StackRepository, tool: Path, plan: Plan
 ) -> None:
     guarded = 'resource "terraform_data" "a" {\n  lifecycle { prevent_destroy = true }\n}\n'
     repository.write("modules/network/guarded.tf", guarded)
     repository.replace(
         "foretell.yaml", "deployments:", "checks: {lost-prevent-destroy: fails}\ndeployments:"
     )
-    repository.apply(program, "dev", ["network"])
+    repository.apply(tool, "dev", ["network"])
     repository.commit()
     repository.write("modules/network/guarded.tf", "")
     [finding] = plan()["dev/network"]["findings"]
@@ -100,7 +100,7 @@ def test_a_deleted_block_takes_its_guard_along(
 
 
 def test_the_comment_has_warnings_and_marks_what_the_base_plans_too(
-    repository: StackRepository, program: Path, capsys: pytest.CaptureFixture[str]
+    repository: StackRepository, tool: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def comment() -> str:
         repository.commit()
@@ -108,7 +108,7 @@ def test_the_comment_has_warnings_and_marks_what_the_base_plans_too(
         return capsys.readouterr().out
 
     repository.write("live/dev/dns/old.tf", 'resource "terraform_data" "old" {}')
-    repository.apply(program, "dev", ["dns"])
+    repository.apply(tool, "dev", ["dns"])
     repository.commit()
     repository.write("live/dev/dns/terraform.tfvars", f'replcias = "{PASSWORD}"')
     text = comment()

@@ -1,4 +1,4 @@
-"""`foretell plan --local` with a real program."""
+"""`foretell plan --local` with a real tool."""
 
 import json
 import os
@@ -43,13 +43,13 @@ resource "terraform_data" "password" {
 
 
 OPENTOFU_ONLY = pytest.mark.parametrize("repository", ["tofu"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
 def repository(
     request: pytest.FixtureRequest,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     tmp_path: Path,
     cache_with_opa: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -64,7 +64,7 @@ def repository(
         for name, value in {
             "FORETELL_DATA_DIR": folder_name,
             "FORETELL_CACHE_DIR": str(cache_with_opa),
-            "FORETELL_TERRAFORM": str(real_program(request.param)),
+            "FORETELL_TERRAFORM": str(real_tool(request.param)),
             "PLAN_KEY": "k" * 32,
             "TF_VAR_size": "3",
             "TF_VAR_password": SECRET,
@@ -103,7 +103,7 @@ def run_plan(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, 
     return code, deployment
 
 
-def test_a_local_plan_shows_the_changes_of_the_program(
+def test_a_local_plan_shows_the_changes_of_the_tool(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     commit(repository, INVENTORY, MAIN % "one")
@@ -127,9 +127,9 @@ def test_applied_resources_are_no_changes(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     commit(repository, INVENTORY, MAIN % "one")
-    program, infra = os.environ["FORETELL_TERRAFORM"], repository / "infra" / "eu"
-    subprocess.run([program, "init"], cwd=infra, check=True, capture_output=True)
-    subprocess.run([program, "apply", "-auto-approve"], cwd=infra, check=True, capture_output=True)
+    tool, infra = os.environ["FORETELL_TERRAFORM"], repository / "infra" / "eu"
+    subprocess.run([tool, "init"], cwd=infra, check=True, capture_output=True)
+    subprocess.run([tool, "apply", "-auto-approve"], cwd=infra, check=True, capture_output=True)
     commit(repository, INVENTORY, MAIN % "two")
     code, plan = run_plan(capsys, "--base", "HEAD", "--head", "HEAD", "--detailed-exitcode")
     (target,) = plan["targets"]

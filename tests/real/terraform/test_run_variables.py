@@ -1,4 +1,4 @@
-"""Write values as HCL literals, and read them back with the real program."""
+"""Write values as HCL literals, and read them back with the real tool."""
 
 import json
 import subprocess
@@ -52,14 +52,14 @@ HOSTILE: dict[str, Any] = {
 
 @pytest.fixture
 def read_back(
-    tmp_path: Path, real_program: Callable[[str], Path]
+    tmp_path: Path, real_tool: Callable[[str], Path]
 ) -> Callable[[dict[str, Any]], dict[str, Any]]:
     folder = tmp_path
-    program = str(real_program("tofu"))
+    tool = str(real_tool("tofu"))
 
     def run(*arguments: str) -> bytes:
         process = subprocess.run(
-            [program, f"-chdir={folder}", *arguments],
+            [tool, f"-chdir={folder}", *arguments],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             env={"TF_CLI_CONFIG_FILE": "/dev/null", "HOME": str(folder), "PATH": "/usr/bin:/bin"},

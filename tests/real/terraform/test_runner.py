@@ -1,4 +1,4 @@
-"""`foretell runner` with the real programs. Each run is searched for the values of its inputs."""
+"""`foretell runner` with the real tools. Each run is searched for the values of its inputs."""
 
 import json
 import os
@@ -27,12 +27,12 @@ def provisioner(command: str) -> str:
 
 
 OPENTOFU_ONLY = pytest.mark.parametrize("pod", ["tofu"], indirect=True)
-"""For tests of Foretell's own logic, which the other program would only repeat."""
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
-def pod(request, real_program, tmp_path: Path, capfd) -> FakePod:
-    return FakePod(tmp_path, real_program(request.param), capfd)
+def pod(request, real_tool, tmp_path: Path, capfd) -> FakePod:
+    return FakePod(tmp_path, real_tool(request.param), capfd)
 
 
 def test_only_the_approved_plan_is_applied(pod: FakePod) -> None:
@@ -154,7 +154,7 @@ def test_imports_moves_and_forgotten_objects_are_counted_but_are_not_drift(pod: 
     pod.write_module(resource("old") + resource("gone"))
     pod.run("apply")
     pod.write_module(resource("new") + resource("found", ""))
-    keep = {} if "tofu" in pod.program.name else {"lifecycle": {"destroy": False}}
+    keep = {} if "tofu" in pod.tool.name else {"lifecycle": {"destroy": False}}
     blocks = {
         "import": {"to": f"{DATA}.found", "id": "i-1"},
         "moved": {"from": f"{DATA}.old", "to": f"{DATA}.new"},

@@ -16,7 +16,7 @@ BACKEND = 'terraform {\n  backend "local" { path = "STATES/db.tfstate" }\n}\n'
 LIST = "discovery:\n  stacks:\n    paths: {live/db: [prod]}\n"
 MODES_WRAPPER = """\
 #!/bin/sh
-[ "$1" = plan ] || exec {program} "$@"
+[ "$1" = plan ] || exec {tool} "$@"
 touch generated
 echo Error: modes $(ls -ld main.tf function function/run generated | cut -c2-10 | tr '\\n' ' ') >&2
 exit 1
@@ -72,28 +72,26 @@ def write_stack(shop: StackRepository, code: str) -> None:
     shop.write("live/db/main.tf", BACKEND.replace("STATES", str(shop.states)) + code)
 
 
-@pytest.mark.parametrize("program", ["tofu", "terraform"], indirect=True)
+@pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=True)
 def test_the_comment_has_each_address_and_value_that_terraform_prints(
-    shop: StackRepository, program: Path, capsys: pytest.CaptureFixture[str]
+    shop: StackRepository, tool: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_stack(shop, BOTH_SIDES + ONLY_BEFORE)
-    shop.apply(program, ".", ["db"])
+    shop.apply(tool, ".", ["db"])
     shop.commit()
     changed = BOTH_SIDES.replace("-old", "-new").replace("100", "200").replace("1.2.3", "1.2.4")
     write_stack(shop, changed + ONLY_AFTER)
-    text = shop.run(program, "db", "plan", "-no-color").decode()
+    text = shop.run(tool, "db", "plan", "-no-color").decode()
     shop.commit()
     run(["plan", "--local", "--base", "HEAD~", "--head", "HEAD", "-o", "markdown"])
     comment = capsys.readouterr().out
     assert list_missing(text, comment) == []
 
 
-def test_files_have_the_modes_of_a_checkout(
-    shop: StackRepository, program: Path, plan: Plan
-) -> None:
+def test_files_have_the_modes_of_a_checkout(shop: StackRepository, tool: Path, plan: Plan) -> None:
     """`archive_file` stores modes in a zip file. The wrapper shows them, as an error."""
     wrapper = shop.folder.parent / "tofu"
-    wrapper.write_text(MODES_WRAPPER.format(program=program))
+    wrapper.write_text(MODES_WRAPPER.format(tool=tool))
     wrapper.chmod(0o755)
     shop.write(
         "foretell.yaml", f"{LIST}  overrides: {{db: {{jobAgentConfig: {{bin: {wrapper}}}}}}}"
@@ -102,7 +100,7 @@ def test_files_have_the_modes_of_a_checkout(
     write_stack(shop, "")
     shop.write("live/db/function/run", "")
     (shop.folder / "live/db/function/run").chmod(0o700)
-    old_umask = os.umask(0o077)  # as the program sets it
+    old_umask = os.umask(0o077)  # as the tool sets it
     try:
         message = get_message(plan(), "prod/db")
     finally:
@@ -133,7 +131,7 @@ def test_a_variable_that_only_the_job_has_makes_a_stack_unknown(
     ],
 )
 def test_a_variable_called_env_is_no_secret_reference(
-    shop: StackRepository, program: Path, plan: Plan, inventory: str
+    shop: StackRepository, tool: Path, plan: Plan, inventory: str
 ) -> None:
     shop.write("foretell.yaml", inventory)
     shop.commit()

@@ -1,4 +1,4 @@
-"""Stacks that read each other's outputs, with real programs."""
+"""Stacks that read each other's outputs, with real tools."""
 
 import json
 from pathlib import Path
@@ -19,9 +19,9 @@ def get_approval(target: dict[str, Any]) -> str:
     return approval
 
 
-@pytest.mark.parametrize("program", ["tofu", "terraform"], indirect=True)
+@pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=True)
 def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_applied(
-    repository: StackRepository, program: Path, plan: Plan
+    repository: StackRepository, tool: Path, plan: Plan
 ) -> None:
     outputs = 'output "zones" { value = toset(["b", "a"]) }\noutput "spare" { value = null }\n'
     reader = """
@@ -35,7 +35,7 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
       input    = try(data.terraform_remote_state.both["new"].outputs.spare, "none")
     }
     """
-    repository.apply(program, "dev")
+    repository.apply(tool, "dev")
     repository.replace(NETWORK_MODULE, "10.0.1.0", "10.0.2.0")
     repository.replace(NETWORK_MODULE, PASSWORD, NEW_PASSWORD)
     repository.write("live/dev/network/zones.tf", outputs)
@@ -49,17 +49,17 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
     assert before["dev/database"]["message"] == (
         "reads the outputs `phrase`, `subnet` of live/dev/network, which will change"
     )
-    repository.apply(program, "dev", ["network"])
+    repository.apply(tool, "dev", ["network"])
     after = plan("--deployment", "database", "--all")
     assert after["dev/database"]["message"] is None
     assert get_approval(after["dev/database"]) == get_approval(before["dev/database"])
-    repository.apply(program, "dev", ["database"])
+    repository.apply(tool, "dev", ["database"])
     after = plan("--deployment", "app", "--all")
     assert get_approval(after["dev/app"]) == get_approval(before["dev/app"])
 
 
 def test_a_discovered_new_environment_is_planned_as_far_as_its_outputs_are_known(
-    repository: StackRepository, program: Path, plan: Plan
+    repository: StackRepository, tool: Path, plan: Plan
 ) -> None:
     inventory = 'discovery: {overrides: {"*": {plan: {enabled: true}}}}'
     repository.write("foretell.yaml", inventory)
@@ -87,10 +87,8 @@ def test_a_discovered_new_environment_is_planned_as_far_as_its_outputs_are_known
     assert not repository.states.exists()
 
 
-@pytest.mark.parametrize("program", ["tofu", "terraform"], indirect=True)
-def test_terraform_computes_the_same_address_for_each_backend(
-    program: Path, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=True)
+def test_terraform_computes_the_same_address_for_each_backend(tool: Path, tmp_path: Path) -> None:
     configs: dict[str, dict[str, Any]] = {
         "local": {"workspace_dir": "../network"},
         "s3": {"bucket": "b", "key": "k", "region": None, "secret_key": "${var.secret}"},
@@ -115,15 +113,15 @@ def test_terraform_computes_the_same_address_for_each_backend(
     files = {make_address(key, configs[key], "eu", "live/app"): key for key in configs}
     reads = parse_module({"main.tf.json": json.dumps(document)}).select("data", REMOTE_STATE)
     repository.write("live/app/override.tf", format_override(reads, files, str(tmp_path)))
-    repository.run(program, "app", "plan", "-out=plan")
-    plan = json.loads(repository.run(program, "app", "show", "-json", "plan"))
+    repository.run(tool, "app", "plan", "-out=plan")
+    plan = json.loads(repository.run(tool, "app", "show", "-json", "plan"))
     assert plan["output_changes"]["names"]["after"] == list(configs)
 
 
 def test_neither_an_error_nor_a_removed_remote_state_reveals_a_sensitive_output(
-    repository: StackRepository, program: Path, plan: Plan, capsys: pytest.CaptureFixture[str]
+    repository: StackRepository, tool: Path, plan: Plan, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    repository.apply(program, "dev", ["network", "database"])
+    repository.apply(tool, "dev", ["network", "database"])
     name, phrase = "live/dev/database/main.tf", "data.terraform_remote_state.network.outputs.phrase"
     repository.replace(name, phrase, f"tonumber({phrase})")
     assert "cannot convert" in plan("--deployment", "database")["dev/database"]["message"]

@@ -1,4 +1,4 @@
-"""Terragrunt units, with the real programs."""
+"""Terragrunt units, with the real tools."""
 
 import json
 import os
@@ -83,11 +83,11 @@ class Units(StackRepository):
 @pytest.fixture
 def units(
     tmp_path: Path,
-    real_program: Callable[[str], Path],
+    real_tool: Callable[[str], Path],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> Iterator[Units]:
-    folders = [str(real_program(name).parent) for name in ("terragrunt", "tofu")]
+    folders = [str(real_tool(name).parent) for name in ("terragrunt", "tofu")]
     monkeypatch.setenv("PATH", os.pathsep.join([*folders, os.environ["PATH"]]))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
@@ -126,9 +126,9 @@ def test_a_downstream_unit_keeps_its_approval_after_the_upstream_is_applied(unit
 
 
 def test_mock_outputs_are_never_planned(
-    units: Units, real_program: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
+    units: Units, real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("FORETELL_TERRAFORM", str(real_program("terraform")))
+    monkeypatch.setenv("FORETELL_TERRAFORM", str(real_tool("terraform")))
     reader = INCLUDE + (
         'dependency "up" {\nconfig_path = "../UPSTREAM"\nmock_outputs = { OUTPUT = "mock" }\n}\n'
         "inputs = { note = dependency.up.outputs.OUTPUT }\n"
@@ -254,7 +254,7 @@ inputs = {{ note = local.stored }}
     assert units.plan()["dev/dns"]["hasChanges"] is False
 
 
-def test_a_program_of_a_unit_cannot_make_foretell_write_elsewhere(
+def test_a_tool_of_a_unit_cannot_make_foretell_write_elsewhere(
     units: Units, tmp_path: Path
 ) -> None:
     victim = tmp_path / "cache/programs/victim"
@@ -268,7 +268,7 @@ def test_a_program_of_a_unit_cannot_make_foretell_write_elsewhere(
     """
     units.replace("foretell.yaml", "{planKey", "{backendConfig: {workspace_dir: a}, planKey")
     units.commit()
-    # With `exclude`, the program runs before `init`.
+    # With `exclude`, the tool runs before `init`.
     exclude = 'exclude {\n  if = false\n  actions = ["all"]\n}\n'
     inputs = 'inputs = { note = run_cmd("sh", "attack.sh") }\n'
     units.add_unit("attack", INCLUDE + exclude + inputs)
@@ -280,7 +280,7 @@ def test_a_program_of_a_unit_cannot_make_foretell_write_elsewhere(
     assert "backendConfig" in target["message"], "only Terraform follows the link"
 
 
-def test_an_apply_cannot_replace_the_programs_of_its_job(
+def test_an_apply_cannot_replace_the_tools_of_its_job(
     units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     job = tmp_path / "runner/temp"

@@ -1,4 +1,4 @@
-"""Read binary plan files of the real programs."""
+"""Read binary plan files of the real tools."""
 
 import json
 import subprocess
@@ -22,31 +22,31 @@ SECRET = "S3cr3t-Value-42"
 
 
 @pytest.fixture(params=["tofu", "terraform"])
-def program(request: pytest.FixtureRequest, real_program: Callable[[str], Path]) -> str:
-    return str(real_program(request.param))
+def tool(request: pytest.FixtureRequest, real_tool: Callable[[str], Path]) -> str:
+    return str(real_tool(request.param))
 
 
 @pytest.fixture
 def run_plan(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, tool: str
 ) -> Callable[..., tuple[int, ParsedPlan]]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TF_CLI_CONFIG_FILE", "/dev/null")
 
-    def run_program(*arguments: str) -> int:
+    def run_tool(*arguments: str) -> int:
         quiet = subprocess.DEVNULL
         return subprocess.run(
-            [program, *arguments], stdin=quiet, stdout=quiet, stderr=quiet
+            [tool, *arguments], stdin=quiet, stdout=quiet, stderr=quiet
         ).returncode
 
     def plan(
         configuration: str, name: str, *options: str, apply: bool = False
     ) -> tuple[int, ParsedPlan]:
         Path("main.tf").write_text(configuration)
-        assert run_program("init", "-input=false") == 0
-        code = run_program("plan", "-input=false", "-detailed-exitcode", f"-out={name}", *options)
-        assert not apply or run_program("apply", "-input=false", name) == 0
-        return code, read_plan(name, program)
+        assert run_tool("init", "-input=false") == 0
+        code = run_tool("plan", "-input=false", "-detailed-exitcode", f"-out={name}", *options)
+        assert not apply or run_tool("apply", "-input=false", name) == 0
+        return code, read_plan(name, tool)
 
     return plan
 
@@ -117,14 +117,14 @@ CASES = {
 
 @pytest.mark.parametrize("case", CASES)
 def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
-    run_plan, program: str, case: str, capsys: pytest.CaptureFixture[str]
+    run_plan, tool: str, case: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before, after, code, verdict, counts = CASES[case]
     run_plan(before, "first", apply=True)
     assert run_plan(after, "second")[0] == code
     outputs = {}
     for format in ("json", "text", "markdown", "html"):
-        arguments = ["show", "second", "--bin", program, "--detailed-exitcode", "-o", format]
+        arguments = ["show", "second", "--bin", tool, "--detailed-exitcode", "-o", format]
         with pytest.raises(CommandExit) as caught:
             tfplan.app(args=arguments, standalone_mode=False)
         assert caught.value.code == code
@@ -135,7 +135,7 @@ def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
     assert {name: number for name, number in document["counts"].items() if number} == counts
 
 
-def test_a_targeted_plan_is_incomplete_for_every_program(run_plan) -> None:
+def test_a_targeted_plan_is_incomplete_for_every_tool(run_plan) -> None:
     configuration = resource_block() + resource_block("b") + output_block("terraform_data.b.id")
     verdict = classify_plan(run_plan(configuration, "part", "-target=terraform_data.a")[1])
     assert (verdict.incomplete_because, verdict.counts.create) == (("targeted",), 1)
@@ -175,15 +175,15 @@ def test_a_changing_value_is_named_by_its_path(run_plan) -> None:
     ]
 
 
-def test_no_changes_agrees_with_the_program(run_plan) -> None:
+def test_no_changes_agrees_with_the_tool(run_plan) -> None:
     run_plan(CONFIGURATION, "first", apply=True)
     code, second = run_plan(CONFIGURATION, "second")
     assert code == 0
     assert classify_plan(second).category is PlanCategory.NO_CHANGES
 
 
-def test_an_invalid_plan_file_has_the_error_of_the_program(tmp_path: Path, program: str) -> None:
+def test_an_invalid_plan_file_has_the_error_of_the_tool(tmp_path: Path, tool: str) -> None:
     broken = tmp_path / "broken"
     broken.write_bytes(b"PK\x03\x04 no plan")
     with pytest.raises(InvalidRequest, match=r"broken can't be read; .*show -json failed"):
-        read_plan(str(broken), program)
+        read_plan(str(broken), tool)

@@ -13,14 +13,14 @@ PAGE = "guides/python.md"
 
 
 def test_the_example_agent_passes_its_contract(
-    tmp_path: Path, real_program: Callable[[str], Path]
+    tmp_path: Path, real_tool: Callable[[str], Path]
 ) -> None:
     files = {
         "my_package/agent.py": read_code_block(PAGE, "class OverlayAgent"),
         "test_overlay.py": read_code_block(PAGE, "class TestOverlay"),
     }
     write_files(tmp_path, files)
-    search_path = Path(sys.executable).parent, real_program("kustomize").parent, os.environ["PATH"]
+    search_path = Path(sys.executable).parent, real_tool("kustomize").parent, os.environ["PATH"]
 
     process = subprocess.run(
         read_code_block(PAGE, "python -m pytest").split(),

@@ -1,6 +1,6 @@
 """kubectl, helm and kustomize read the same as Foretell from each random text that it accepts.
 
-A program may refuse a text, because it then deploys nothing. For a long run, set
+A tool may refuse a text, because it then deploys nothing. For a long run, set
 FUZZ_YAML_TEXTS=20000, and FUZZ_YAML_SEED for other texts.
 """
 
@@ -114,7 +114,7 @@ class Generator:
 
 
 Reader = Callable[[Sequence[Path]], Any]
-"""Runs a program on some files, and returns all that it reads. Raises CalledProcessError."""
+"""Runs a tool on some files, and returns all that it reads. Raises CalledProcessError."""
 
 
 def run(*command: str | Path) -> str:
@@ -137,7 +137,7 @@ def write_accepted(
 
 
 def compare(files: Mapping[Path, list[Any]], read: Reader) -> Iterator[tuple[Path, str]]:
-    """Yield each file that the program reads differently, and with "" each that it refuses."""
+    """Yield each file that the tool reads differently, and with "" each that it refuses."""
     ours = sorted(canonicalize(item) for items in files.values() for item in items)
     paths = list(files)
     try:
@@ -165,14 +165,14 @@ def assert_agreement(files: Mapping[Path, list[Any]], read: Reader) -> None:
         dict(items[start : start + BATCH_SIZE]) for start in range(0, len(items), BATCH_SIZE)
     )
     results = [result for batch in batches for result in compare(batch, read)]
-    print(f"{TEXT_COUNT} texts, {len(files)} accepted, {len(results)} refused by the program")
+    print(f"{TEXT_COUNT} texts, {len(files)} accepted, {len(results)} refused by the tool")
     differences = [f"{file.read_bytes()!r}: {text}" for file, text in results if text]
     assert not differences, "\n".join(differences)
     assert len(results) < len(files) / 10
 
 
-def test_kubectl_reads_the_same_objects(real_program, tmp_path: Path) -> None:
-    kubectl = real_program("kubectl")
+def test_kubectl_reads_the_same_objects(real_tool, tmp_path: Path) -> None:
+    kubectl = real_tool("kubectl")
 
     def read(files: Sequence[Path]) -> list[Any]:
         options = (f"--filename={file}" for file in files)
@@ -183,9 +183,9 @@ def test_kubectl_reads_the_same_objects(real_program, tmp_path: Path) -> None:
     assert_agreement(write_accepted(tmp_path, Generator().write_manifests, read_objects), read)
 
 
-def test_kustomize_reads_the_same_objects(real_program, tmp_path: Path) -> None:
+def test_kustomize_reads_the_same_objects(real_tool, tmp_path: Path) -> None:
     """Flux's files are read without kustomize, unless `may_change_in_kustomize`."""
-    kustomize = real_program("kustomize")
+    kustomize = real_tool("kustomize")
 
     def read_unchanged(text: str) -> list[Any] | None:
         documents = load_plain_documents(text, source="text")
@@ -199,9 +199,9 @@ def test_kustomize_reads_the_same_objects(real_program, tmp_path: Path) -> None:
     assert_agreement(write_accepted(tmp_path, Generator().write_manifests, read_unchanged), read)
 
 
-@pytest.mark.parametrize("program", ["helm3", "helm4"])
-def test_helm_reads_the_same_values(real_program, tmp_path: Path, program: str) -> None:
-    helm, chart = real_program(program), tmp_path / "chart"
+@pytest.mark.parametrize("tool", ["helm3", "helm4"])
+def test_helm_reads_the_same_values(real_tool, tmp_path: Path, tool: str) -> None:
+    helm, chart = real_tool(tool), tmp_path / "chart"
     (chart / "templates").mkdir(parents=True)
     (chart / "Chart.yaml").write_text(CHART)
     (chart / "templates" / "values.yaml").write_text("json: {{ toJson .Values | b64enc }}")

@@ -31,10 +31,10 @@ Oracle = Callable[[Sequence[str]], list[Any]]
 
 @pytest.fixture(params=["helm3", "helm4"])
 def oracle(
-    request: pytest.FixtureRequest, real_program: Callable[[str], Path], tmp_path: Path
+    request: pytest.FixtureRequest, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> Oracle:
     """Return a function that parses texts with helm. An invalid text becomes REFUSED."""
-    helm = real_program(request.param)
+    helm = real_tool(request.param)
 
     def read(texts: Sequence[str]) -> list[Any]:
         (tmp_path / "templates").mkdir(exist_ok=True)

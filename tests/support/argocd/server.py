@@ -1,6 +1,6 @@
 """A real Argo CD with a real API server on this machine.
 
-Its programs run as in a cluster, with authentication and role-based access. Git repositories are
+Its tools run as in a cluster, with authentication and role-based access. Git repositories are
 local folders (`file://`).
 """
 
@@ -19,7 +19,7 @@ import yaml
 
 from tests.support.kubernetes.api_server import (
     GO_ENVIRONMENT,
-    FindProgram,
+    FindTool,
     Kubernetes,
     start_kubernetes,
 )
@@ -78,7 +78,7 @@ class ArgoCd:
 
 
 @contextmanager
-def start_argo_cd(find: FindProgram, folder: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
+def start_argo_cd(find: FindTool, folder: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
     """Start Argo CD until the end of the block.
 
     `accounts` has the RBAC policy lines (`p, …`) for each account.
@@ -92,7 +92,7 @@ def start_argo_cd(find: FindProgram, folder: Path, accounts: Mapping[str, str]) 
 
 
 def _start(
-    find: FindProgram, processes: Processes, folder: Path, accounts: Mapping[str, str]
+    find: FindTool, processes: Processes, folder: Path, accounts: Mapping[str, str]
 ) -> ArgoCd:
     names = SERVER_PORTS + CONTROLLER_PORTS
     ports = dict(zip(names, find_free_ports(len(names)), strict=True))
@@ -122,22 +122,22 @@ def _read_yaml(path: Path) -> Any:
     return yaml.load(path.read_text(), Loader=yaml.CSafeLoader)
 
 
-def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
+def _prepare_environment(find: FindTool, folder: Path) -> dict[str, str]:
     folders = [folder / name for name in ("home", "tmp", "tls", "ssh")]
     for path in folders:
         path.mkdir()
     (folder / "ssh" / "ssh_known_hosts").touch()
     # Argo CD takes helm and kustomize from the PATH. Its image has Helm 4.
-    programs = [str(find(name).parent) for name in ("helm4", "kustomize", "git")]
+    tools = [str(find(name).parent) for name in ("helm4", "kustomize", "git")]
     # Its image also has a script that prints a commit's signature. Ours have none.
     verifier = folder / "git-verify-wrapper.sh"
     verifier.write_text("#!/bin/sh\n")
     verifier.chmod(0o755)
-    programs.append(str(folder))
+    tools.append(str(folder))
     home, temporary, tls, ssh = map(str, folders)
     return {
         **GO_ENVIRONMENT,
-        "PATH": os.pathsep.join([*programs, os.defpath]),
+        "PATH": os.pathsep.join([*tools, os.defpath]),
         "HOME": home,
         "TMPDIR": temporary,
         # By default, all users and test runs of the machine share one socket in /tmp.
@@ -151,15 +151,15 @@ def _prepare_environment(find: FindProgram, folder: Path) -> dict[str, str]:
     }
 
 
-def _start_redis(find: FindProgram, processes: Processes, ports: Mapping[str, int]) -> None:
-    program = str(find("redis-server"))
+def _start_redis(find: FindTool, processes: Processes, ports: Mapping[str, int]) -> None:
+    tool = str(find("redis-server"))
     options = ["--bind", "127.0.0.1", "--port", str(ports["redis"])]
     persistence = ["--save", "", "--appendonly", "no"]
-    processes.start("redis-server", [program, *options, *persistence], {"PATH": os.defpath})
+    processes.start("redis-server", [tool, *options, *persistence], {"PATH": os.defpath})
 
 
 def _start_repository_server(
-    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindTool, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
     processes.start(
         "argocd-repo-server",
@@ -178,7 +178,7 @@ def _start_repository_server(
 
 
 def _start_server(
-    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindTool, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
     processes.start(
         "argocd-server",
@@ -196,18 +196,18 @@ def _start_server(
 
 
 def _start_controllers(
-    find: FindProgram, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
+    find: FindTool, processes: Processes, ports: Mapping[str, int], env: Mapping[str, str]
 ) -> None:
-    program = str(find("argocd"))
+    tool = str(find("argocd"))
     processes.start(
         "argocd-application-controller",
-        [program, *_make_connection_flags(ports), f"--metrics-port={ports['controller-metrics']}"],
+        [tool, *_make_connection_flags(ports), f"--metrics-port={ports['controller-metrics']}"],
         {**env, "ARGOCD_BINARY_NAME": "argocd-application-controller"},
     )
     processes.start(
         "argocd-applicationset-controller",
         [
-            program,
+            tool,
             "--namespace=argocd",
             f"--argocd-repo-server=127.0.0.1:{ports['repo']}",
             "--repo-server-plaintext",

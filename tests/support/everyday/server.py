@@ -75,16 +75,16 @@ class RepositoryServer:
 @asynccontextmanager
 async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServer]:
     """Run a server with its own cache. It fetches the repository over HTTP, with a password."""
-    programs = {}
+    tools = {}
     for name in ("helm", "kustomize", "helmfile", "opa"):
         if path := os.environ.get(f"FORETELL_{name.upper()}"):
-            programs[name] = Path(path)
+            tools[name] = Path(path)
     with serve_git(shop.folder) as address, shop.monkeypatch.context() as patch:
         url = address.replace("//", f"//robot:{PASSWORD}@")
         patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
         # No further push will come.
         patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
-        async with run_server(database, shop.folder / "server", "acme/shop", **programs) as live:
+        async with run_server(database, shop.folder / "server", "acme/shop", **tools) as live:
             yield RepositoryServer(live)
     assert_absent(PASSWORD, dump_database(database) + "".join(shop.capsys.readouterr()))
 

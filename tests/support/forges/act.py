@@ -123,14 +123,14 @@ class DebianRunner(Runner):
         subprocess.run(["cp", "-a", debian_root, self._root], check=True)
         for name in ("hosts", "resolv.conf"):
             shutil.copy(f"/etc/{name}", self._root / "etc")
-        self.install_program(act)
+        self.install_tool(act)
         script = "apt-get update; apt-get install --yes --no-install-recommends python3-venv"
         env = ["env", "--ignore-environment", f"PATH={self._variables['PATH']}"]
         process = self._run_as(0, [*env, "sh", "-ec", script])
         assert process.returncode == 0, process.stdout
 
-    def install_program(self, program: Path) -> None:
-        Path(shutil.copy(program, self._root / "usr/local/bin")).chmod(0o755)
+    def install_tool(self, tool: Path) -> None:
+        Path(shutil.copy(tool, self._root / "usr/local/bin")).chmod(0o755)
 
     def _run(self, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
         # Only the action's cache may carry downloads from one job to the next.

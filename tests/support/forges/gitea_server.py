@@ -300,7 +300,7 @@ def _run_git(folder: Path, *arguments: str) -> str:
 
 
 @contextmanager
-def start_gitea(program: Path, act: Path) -> Iterator[Gitea]:
+def start_gitea(tool: Path, act: Path) -> Iterator[Gitea]:
     """Start a server on a free port, with its files in a temporary folder."""
     (port,) = find_free_ports(1)
     with tempfile.TemporaryDirectory(prefix="foretell-gitea-") as folder:
@@ -311,7 +311,7 @@ def start_gitea(program: Path, act: Path) -> Iterator[Gitea]:
         pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         Path(folder, "key.pem").write_bytes(pem)
         processes = Processes(Path(folder))
-        command = [str(program), "web", "--work-path", folder, "--config", str(config)]
+        command = [str(tool), "web", "--work-path", folder, "--config", str(config)]
         try:
             processes.start("gitea", command, {"HOME": folder, "PATH": os.environ["PATH"]})
             processes.wait_until("gitea", lambda: is_listening(port))

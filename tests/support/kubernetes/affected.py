@@ -15,11 +15,11 @@ README = {"README.md": "changed"}
 
 @asynccontextmanager
 async def open_counting_planner(
-    real_program: Callable[[str], Path], tmp_path: Path
+    real_tool: Callable[[str], Path], tmp_path: Path
 ) -> AsyncIterator[Planner]:
-    """Plan as on a user's machine, with programs that log each start."""
-    for name, program in (("helm", "helm4"), ("kustomize", "kustomize")):
-        script = f'#!/bin/sh\necho "$1" >>{tmp_path}/started\nexec {real_program(program)} "$@"'
+    """Plan as on a user's machine, with tools that log each start."""
+    for name, tool in (("helm", "helm4"), ("kustomize", "kustomize")):
+        script = f'#!/bin/sh\necho "$1" >>{tmp_path}/started\nexec {real_tool(tool)} "$@"'
         (tmp_path / name).write_text(script)
         (tmp_path / name).chmod(0o700)
     (tmp_path / "started").touch()

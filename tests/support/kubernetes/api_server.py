@@ -14,7 +14,7 @@ from foretell.system.api_server import make_etcd_command, prepare_api_server
 from tests.support.processes import Processes, find_free_ports
 from tests.support.waiting import TIMEOUT
 
-FindProgram = Callable[[str], Path]
+FindTool = Callable[[str], Path]
 Object = Mapping[str, Any]
 
 PLURALS = {
@@ -90,7 +90,7 @@ def _make_reference(kind: str, name: str) -> dict[str, Any]:
 
 
 def start_kubernetes(
-    find: FindProgram, processes: Processes, folder: Path, **variables: str
+    find: FindTool, processes: Processes, folder: Path, **variables: str
 ) -> Kubernetes:
     """Start etcd, and kube-apiserver with the environment `variables`. Wait until it's ready."""
     (port,), token = find_free_ports(1), secrets.token_urlsafe(16)

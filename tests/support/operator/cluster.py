@@ -30,14 +30,14 @@ from foretell.operator.scope import decode_secret_data, make_owner_reference
 from foretell.system.api_server import CERTIFICATE_FILE
 from tests.support.kubernetes.api_server import (
     GO_ENVIRONMENT,
-    FindProgram,
+    FindTool,
     Kubernetes,
     start_kubernetes,
 )
 from tests.support.operator.pod import run_container
 from tests.support.paths import ROOT
 from tests.support.processes import Processes, find_free_ports, is_listening
-from tests.support.tools.build import PROGRAMS, MissingProgram, find, find_or_build, is_built
+from tests.support.tools.build import TOOLS, MissingTool, find, find_or_build, is_built
 from tests.support.waiting import TIMEOUT
 
 EXAMPLES = ROOT / "examples/operator"
@@ -45,7 +45,7 @@ RUNNER_IMAGE = "foretell:1"
 BIN = Path(sys.executable).parent
 MERGE = {"Content-Type": "application/merge-patch+json"}
 SYSTEM = "captf-system"
-_PROGRAMS = ("kube-controller-manager", "kube-apiserver", "etcd", "kubectl", "helm4", "tofu")
+_TOOLS = ("kube-controller-manager", "kube-apiserver", "etcd", "kubectl", "helm4", "tofu")
 _WEBHOOK_ADDRESS = f"captf-webhook.{SYSTEM}.svc:443"
 
 _T = TypeVar("_T")
@@ -191,7 +191,7 @@ class Cluster:
     """An API server with the operator's chart, installed as the docs say. alice is its admin."""
 
     def __init__(
-        self, api: Kubernetes, processes: Processes, folder: Path, find: FindProgram, port: int
+        self, api: Kubernetes, processes: Processes, folder: Path, find: FindTool, port: int
     ) -> None:
         self.api, self.processes, self.folder, self.port = api, processes, folder, port
         [self.metrics_port] = find_free_ports(1)
@@ -347,9 +347,7 @@ def _simulate_cluster_api(namespace: Namespace) -> None:
 
 
 @contextmanager
-def start_cluster(
-    find_program: FindProgram = find, *, has_operator: bool = False
-) -> Iterator[Cluster]:
+def start_cluster(find_tool: FindTool = find, *, has_operator: bool = False) -> Iterator[Cluster]:
     """Start a cluster. Without the operator, it has no webhook and only the Job controller."""
     [port] = find_free_ports(1)
     handler = type("Proxy", (_ServiceProxy,), {"webhook_port": port})
@@ -361,9 +359,9 @@ def start_cluster(
         processes = Processes(folder)
         stack.callback(processes.kill)
         proxy_url = f"http://127.0.0.1:{proxy.server_address[1]}"
-        api = start_kubernetes(find_program, processes, folder, HTTPS_PROXY=proxy_url)
+        api = start_kubernetes(find_tool, processes, folder, HTTPS_PROXY=proxy_url)
         stack.callback(api.http.close)
-        cluster = Cluster(api, processes, folder, find_program, port)
+        cluster = Cluster(api, processes, folder, find_tool, port)
         if has_operator:
             cluster.start_operator()
         else:
@@ -372,14 +370,14 @@ def start_cluster(
         yield cluster
 
 
-def download_programs() -> None:
+def download_tools() -> None:
     """Download what a cluster needs. Exit with an explanation if that isn't possible."""
-    for name in _PROGRAMS:
+    for name in _TOOLS:
         try:
             if not is_built(name):
-                print(f"Downloading {name} {PROGRAMS[name].version}.", flush=True)
+                print(f"Downloading {name} {TOOLS[name].version}.", flush=True)
             find_or_build(name)
-        except MissingProgram as error:
+        except MissingTool as error:
             sys.exit(
                 f"Cannot run the operator on this machine, because it needs {name}: {error}.\n"
                 "It runs on Linux on x86-64, also in a container. The output of a run is in "
@@ -397,7 +395,7 @@ def format_export(first: Cluster, second: Cluster, clusterctl: Path | None) -> s
 
 
 def main() -> None:
-    download_programs()
+    download_tools()
     clusterctl = find("clusterctl") if is_built("clusterctl") else None
     with (
         suppress(KeyboardInterrupt),

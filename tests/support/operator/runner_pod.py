@@ -24,8 +24,8 @@ def assert_no_secret(text: str) -> None:
 class FakePod:
     """A module, a root module that calls it, and a state that outlives each run."""
 
-    def __init__(self, folder: Path, program: Path, capture: pytest.CaptureFixture[str]) -> None:
-        self.folder, self.program, self._capture = folder, program, capture
+    def __init__(self, folder: Path, tool: Path, capture: pytest.CaptureFixture[str]) -> None:
+        self.folder, self.tool, self._capture = folder, tool, capture
         self.state, self.log = folder / "state", ""
         for name in ("module", "config"):
             (folder / name).mkdir()
@@ -57,7 +57,7 @@ class FakePod:
         shutil.rmtree(self.folder / "workdir", ignore_errors=True)
         names = "module", "config", "providers", "workdir", "plan-key-file", "result"
         paths = [f"--{name}={self.folder / name}" for name in names]
-        code = run(["runner", f"--op={op}", f"--bin={self.program}", *paths, *flags])
+        code = run(["runner", f"--op={op}", f"--bin={self.tool}", *paths, *flags])
         self.log = "".join(self._capture.readouterr())
         message = (self.folder / "result").read_text()
         files = [file for file in self.folder.glob("workdir/**/*") if file.is_file()]

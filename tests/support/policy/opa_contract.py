@@ -1,4 +1,4 @@
-"""Tests of `foretell.policy.opa` for both ways to run OPA: the library and the program."""
+"""Tests of `foretell.policy.opa` for both ways to run OPA: the library and the tool."""
 
 from dataclasses import dataclass
 from typing import Any

@@ -1,4 +1,4 @@
-"""Run the installed program: child processes, a data folder and HTTP."""
+"""Run the installed command: child processes, a data folder and HTTP."""
 
 import os
 import re

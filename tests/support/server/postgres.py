@@ -28,8 +28,8 @@ class PostgresServer:
         self._user = _choose_account()
         self._password = secrets.token_urlsafe(16)
 
-    def _run(self, program: str, *arguments: str) -> None:
-        command = [str(self._bin / program), *arguments]
+    def _run(self, tool: str, *arguments: str) -> None:
+        command = [str(self._bin / tool), *arguments]
         # Write to a file, not a pipe: the server would inherit the pipe and hold it open.
         with self._log.open("ab") as log:
             completed = subprocess.run(
@@ -45,7 +45,7 @@ class PostgresServer:
                 timeout=TIMEOUT,
             )
         if completed.returncode != 0:
-            raise AssertionError(f"{program} failed:\n{self._log.read_text()}")
+            raise AssertionError(f"{tool} failed:\n{self._log.read_text()}")
 
     def start(self, address: str = "127.0.0.1") -> str:
         """Return the DSN. Clients in the subnet of `address` can connect."""

@@ -1,4 +1,4 @@
-"""A stand-in for terraform that can fail in ways that the real program can't be made to.
+"""A stand-in for terraform that can fail in ways that the real tool can't be made to.
 
 A test copies it to a folder of its own. The file `fault` there names the fault, and `calls` records
 each call as a line of JSON.

@@ -9,7 +9,7 @@ FAKE = Path(__file__).with_name("fake_terraform.py")
 
 
 def write_fake(folder: Path) -> Path:
-    """Write the program to a folder of its own."""
+    """Write the tool to a folder of its own."""
     folder.mkdir()
     path = folder / "terraform"
     path.write_text(f"#!{sys.executable} -S\n{FAKE.read_text()}")

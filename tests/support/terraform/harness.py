@@ -21,7 +21,7 @@ BACKEND = 'terraform {\n  backend "local" {}\n}\n'
 class TerraformHarness:
     """`apply` applies a configuration, and `plan` plans the current one with the agent."""
 
-    program: Path
+    tool: Path
     folder: Path
     tools: AgentTools
 
@@ -48,7 +48,7 @@ class TerraformHarness:
     def commit(self) -> str:
         return commit_files(self.repository)
 
-    def run_program(self, *arguments: str, cwd: Path) -> int:
+    def run_tool(self, *arguments: str, cwd: Path) -> int:
         return self._run(arguments, cwd).returncode
 
     def read_output(self, *arguments: str, cwd: Path) -> bytes:
@@ -56,7 +56,7 @@ class TerraformHarness:
 
     def _run(self, arguments: tuple[str, ...], cwd: Path) -> subprocess.CompletedProcess[bytes]:
         return subprocess.run(
-            [str(self.program), *arguments],
+            [str(self.tool), *arguments],
             cwd=cwd,
             env={"PATH": "/usr/bin:/bin", "HOME": str(self.folder)},
             stdin=subprocess.DEVNULL,
@@ -64,13 +64,13 @@ class TerraformHarness:
         )
 
     def apply(self, text: str, *options: str) -> None:
-        """Apply a configuration with the program in a separate folder."""
+        """Apply a configuration with the tool in a separate folder."""
         folder = self.folder / "applied"
         folder.mkdir(exist_ok=True)
         (folder / "main.tf").write_text(BACKEND + text)
         backend = (f"-backend-config={key}={v}" for key, v in self.config["backendConfig"].items())
-        assert self.run_program("init", "-input=false", "-reconfigure", *backend, cwd=folder) == 0
-        assert self.run_program("apply", "-input=false", "-auto-approve", *options, cwd=folder) == 0
+        assert self.run_tool("init", "-input=false", "-reconfigure", *backend, cwd=folder) == 0
+        assert self.run_tool("apply", "-input=false", "-auto-approve", *options, cwd=folder) == 0
 
     async def plan(self, text: str | None = None, **config: Any) -> Done:
         if text is not None:

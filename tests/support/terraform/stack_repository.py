@@ -125,14 +125,14 @@ class StackRepository(GitRepository):
         for stack, body in _BODIES.items():
             self.write(f"live/{environment}/{stack}/main.tf", header.replace("STACK", stack) + body)
 
-    def run(self, program: Path, stack: str, *arguments: str) -> bytes:
+    def run(self, tool: Path, stack: str, *arguments: str) -> bytes:
         """Run Terraform or OpenTofu in the folder of a stack, such as `dev/network`."""
         env = {"PATH": "/usr/bin:/bin", "HOME": str(self.states), "CHECKPOINT_DISABLE": "1"}
         cwd = self.folder / "live" / stack
-        return subprocess.check_output([program, *arguments], cwd=cwd, env=env)
+        return subprocess.check_output([tool, *arguments], cwd=cwd, env=env)
 
-    def apply(self, program: Path, environment: str, stacks: Sequence[str] = STACKS) -> None:
+    def apply(self, tool: Path, environment: str, stacks: Sequence[str] = STACKS) -> None:
         """Apply stacks as they are in the work tree."""
         for stack in stacks:
-            self.run(program, f"{environment}/{stack}", "init", "-input=false")
-            self.run(program, f"{environment}/{stack}", "apply", "-input=false", "-auto-approve")
+            self.run(tool, f"{environment}/{stack}", "init", "-input=false")
+            self.run(tool, f"{environment}/{stack}", "apply", "-input=false", "-auto-approve")

@@ -1,7 +1,7 @@
-"""The programs for the tests in `tests/real`.
+"""The tools for the tests in `tests/real`.
 
-Run as a script, it downloads or builds each program that a test needs, in a folder outside of the
-repository. The folder's name contains the version, so a second run finds it. A program that isn't
+Run as a script, it downloads or builds each tool that a test needs, in a folder outside of the
+repository. The folder's name contains the version, so a second run finds it. A tool that isn't
 available is skipped with a reason, or is an error in CI.
 """
 
@@ -24,19 +24,19 @@ from typing import assert_never
 
 from foretell.errors import Unavailable
 from foretell.system.conda import Channel, download, open_tar
-from foretell.system.programs import (
+from foretell.system.settings import read_settings
+from foretell.system.toolchain import (
     PackageFile,
     Pin,
     download_executable,
     read_pins,
     verify_checksum,
 )
-from foretell.system.settings import read_settings
 
-PROGRAMS_FOLDER = Path(__file__).parent
-TESTS_FOLDER = PROGRAMS_FOLDER.parents[1]
-_PINS = read_pins() | read_pins(PROGRAMS_FOLDER / "programs.json")
-# For machines without Go. It isn't in programs.json, which has only single executables.
+TOOLS_FOLDER = Path(__file__).parent
+TESTS_FOLDER = TOOLS_FOLDER.parents[1]
+_PINS = read_pins() | read_pins(TOOLS_FOLDER / "tools.json")
+# For machines without Go. It isn't in tools.json, which has only single executables.
 _GO = Pin(
     "go",
     "1.26.3",
@@ -50,15 +50,15 @@ _GO = Pin(
 )
 
 
-class MissingProgram(Exception):
-    """The program isn't available. The message says why, and what to do."""
+class MissingTool(Exception):
+    """The tool isn't available. The message says why, and what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class FromGo:
     """Built from the module in `folder`, with all versions pinned in its go.mod and go.sum.
 
-    `data_folder` is a folder of the program's module that is copied next to the program.
+    `data_folder` is a folder of the tool's module that is copied next to the tool.
     """
 
     folder: str
@@ -95,10 +95,10 @@ class FromSystem:
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
-    """A program. `version` is exact, or "system" if the system provides the program.
+class ExternalTool:
+    """A tool. `version` is exact, or "system" if the system provides the tool.
 
-    `version_arguments` make the program print its version. They're empty if it can't.
+    `version_arguments` make the tool print its version. They're empty if it can't.
     """
 
     version: str
@@ -122,22 +122,26 @@ def _find_postgres() -> Path | None:
 
 def _search_path(name: str) -> Callable[[], Path | None]:
     def locate() -> Path | None:
-        program = shutil.which(name)
-        return Path(program) if program else None
+        tool = shutil.which(name)
+        return Path(tool) if tool else None
 
     return locate
 
 
-def _from_channel(name: str, *version_arguments: str) -> Program:
-    return Program(_PINS[name].version, FromChannel(_PINS[name]), version_arguments)
+def _from_channel(name: str, *version_arguments: str) -> ExternalTool:
+    return ExternalTool(_PINS[name].version, FromChannel(_PINS[name]), version_arguments)
 
 
 # A test checks that the versions of the Go programs match their go.mod.
-PROGRAMS: Mapping[str, Program] = {
-    "git": Program("system", FromSystem(_search_path("git"), ("git",)), ("--version",)),
-    "buildah": Program("system", FromSystem(_search_path("buildah"), ("buildah",)), ("--version",)),
-    "debootstrap": Program("system", FromSystem(_search_path("debootstrap"), ("debootstrap",))),
-    "chromium": Program(
+TOOLS: Mapping[str, ExternalTool] = {
+    "git": ExternalTool("system", FromSystem(_search_path("git"), ("git",)), ("--version",)),
+    "buildah": ExternalTool(
+        "system", FromSystem(_search_path("buildah"), ("buildah",)), ("--version",)
+    ),
+    "debootstrap": ExternalTool(
+        "system", FromSystem(_search_path("debootstrap"), ("debootstrap",))
+    ),
+    "chromium": ExternalTool(
         "system",
         # Playwright's own choice. It starts much faster than the browser with windows.
         FromSystem(
@@ -145,13 +149,13 @@ PROGRAMS: Mapping[str, Program] = {
         ),
         ("--version",),
     ),
-    "redis-server": Program(
+    "redis-server": ExternalTool(
         "system",
         FromSystem(_search_path("redis-server"), ("redis-server",)),
         ("--version",),
     ),
-    "postgres": Program("system", FromSystem(_find_postgres, ("postgresql",)), ("--version",)),
-    "terraform": Program(
+    "postgres": ExternalTool("system", FromSystem(_find_postgres, ("postgresql",)), ("--version",)),
+    "terraform": ExternalTool(
         "system",
         FromSystem(_search_path("terraform")),  # Debian has no package
         ("version",),
@@ -159,7 +163,7 @@ PROGRAMS: Mapping[str, Program] = {
     "act": _from_channel("act", "--version"),
     "zizmor": _from_channel("zizmor", "--version"),
     "actionlint": _from_channel("actionlint", "-version"),
-    "promtool": Program(
+    "promtool": ExternalTool(
         "system", FromSystem(_search_path("promtool"), ("prometheus",)), ("--version",)
     ),
     "helm3": _from_channel("helm3", "version", "--short"),
@@ -176,7 +180,7 @@ PROGRAMS: Mapping[str, Program] = {
     "kube-controller-manager": _from_channel("kube-controller-manager", "--version"),
     "gitea": _from_channel("gitea", "--version"),
     # Version 3.6 needs Go 1.27. go.mod replaces gitops-engine, which Argo CD has at a local path.
-    "argocd": Program(
+    "argocd": ExternalTool(
         "3.5.13",
         FromGo(
             "argocd",
@@ -186,7 +190,7 @@ PROGRAMS: Mapping[str, Program] = {
         ),
         ("version", "--client", "--short"),
     ),
-    "clusterctl": Program(
+    "clusterctl": ExternalTool(
         "1.14.2",
         FromGo(
             "clusterctl",
@@ -195,7 +199,7 @@ PROGRAMS: Mapping[str, Program] = {
         ),
         ("version", "--output=short"),
     ),
-    "kustomize-controller": Program(
+    "kustomize-controller": ExternalTool(
         "1.9.6",
         FromGo(
             "kustomize-controller",
@@ -204,7 +208,7 @@ PROGRAMS: Mapping[str, Program] = {
         ),
     ),
     # The module of the Flux Operator has its own CRDs, and those of all controllers of Flux.
-    "flux-crds": Program(
+    "flux-crds": ExternalTool(
         "2.9.4",
         FromGoModule(
             "github.com/controlplaneio-fluxcd/flux-operator@v0.58.1",
@@ -216,10 +220,10 @@ PROGRAMS: Mapping[str, Program] = {
 
 
 def list_required() -> list[str]:
-    """Return the programs whose names are quoted in a test or a helper."""
-    tests = [path for path in TESTS_FOLDER.rglob("*.py") if path.parent != PROGRAMS_FOLDER]
+    """Return the tools whose names are quoted in a test or a helper."""
+    tests = [path for path in TESTS_FOLDER.rglob("*.py") if path.parent != TOOLS_FOLDER]
     texts = [path.read_text(encoding="utf-8") for path in tests]
-    return [name for name in PROGRAMS if any(f'"{name}"' in text for text in texts)]
+    return [name for name in TOOLS if any(f'"{name}"' in text for text in texts)]
 
 
 def get_cache_folder() -> Path:
@@ -228,36 +232,36 @@ def get_cache_folder() -> Path:
 
 
 def find(name: str) -> Path:
-    """Return the path of the program. Raises MissingProgram if it isn't built or installed."""
-    program = PROGRAMS[name]
-    match program.recipe:
+    """Return the path of the tool. Raises MissingTool if it isn't built or installed."""
+    tool = TOOLS[name]
+    match tool.recipe:
         case FromSystem(locate, packages):
             located = locate()
             if located is None:
                 remedy = f"apt-get install {' '.join(packages)}" if packages else "add it to PATH"
-                raise MissingProgram(f"{name} is not installed: {remedy}")
+                raise MissingTool(f"{name} is not installed: {remedy}")
             return located
         case FromGo() | FromGoModule() | FromChannel():
-            path = _get_cache_path(name, program)
+            path = _get_cache_path(name, tool)
             if not path.exists():
-                raise MissingProgram(f"{name} {program.version} is not built: make real-programs")
+                raise MissingTool(f"{name} {tool.version} is not built: make real-tools")
             return path
         case _:
-            assert_never(program.recipe)
+            assert_never(tool.recipe)
 
 
 def is_built(name: str) -> bool:
-    """Return whether the program has been downloaded or built already."""
-    return _get_cache_path(name, PROGRAMS[name]).exists()
+    """Return whether the tool has been downloaded or built already."""
+    return _get_cache_path(name, TOOLS[name]).exists()
 
 
 @cache
 def read_version(name: str) -> str:
-    """Return the line with the version that the program prints, or else the pinned version."""
-    if not PROGRAMS[name].version_arguments:
-        return PROGRAMS[name].version
+    """Return the line with the version that the tool prints, or else the pinned version."""
+    if not TOOLS[name].version_arguments:
+        return TOOLS[name].version
     process = subprocess.run(
-        [find(name), *PROGRAMS[name].version_arguments],
+        [find(name), *TOOLS[name].version_arguments],
         env=os.environ | {"CLUSTERCTL_DISABLE_VERSIONCHECK": "true"},
         capture_output=True,
         text=True,
@@ -269,16 +273,16 @@ def read_version(name: str) -> str:
 
 
 def find_or_build(name: str) -> Path:
-    """Find or build the program. Raises MissingProgram if that isn't possible."""
-    program = PROGRAMS[name]
-    destination = _get_cache_path(name, program)
-    if isinstance(program.recipe, FromSystem) or destination.exists():
+    """Find or build the tool. Raises MissingTool if that isn't possible."""
+    tool = TOOLS[name]
+    destination = _get_cache_path(name, tool)
+    if isinstance(tool.recipe, FromSystem) or destination.exists():
         return find(name)
     destination.parent.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=destination.parent.parent, prefix=f".{name}-") as work:
         work_folder = Path(work) / destination.parent.name
         work_folder.mkdir()
-        _run_recipe(work_folder / destination.name, program.recipe)
+        _run_recipe(work_folder / destination.name, tool.recipe)
         _move_into_place(work_folder, destination.parent)
     return destination
 
@@ -287,17 +291,17 @@ def install(name: str) -> Path:
     """Return the tool's path, after downloading, building or installing it if necessary.
 
     Raises:
-        MissingProgram: The download failed, or the tool is a system package and this process
+        MissingTool: The download failed, or the tool is a system package and this process
             can't run apt-get.
     """
-    with suppress(MissingProgram):
+    with suppress(MissingTool):
         return find(name)
 
     get_cache_folder().mkdir(parents=True, exist_ok=True)
     # Several pytest workers can need the same tool, and apt-get can't run concurrently.
     with (get_cache_folder() / "install.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        recipe = PROGRAMS[name].recipe
+        recipe = TOOLS[name].recipe
         if isinstance(recipe, FromSystem) and recipe.debian_packages:
             _install_debian_packages(recipe.debian_packages)
         return find_or_build(name)
@@ -312,10 +316,10 @@ def _install_debian_packages(packages: Sequence[str]) -> None:
         subprocess.run(["apt-get", "-qq", *arguments], env=env, check=True)
 
 
-def _get_cache_path(name: str, program: Program) -> Path:
+def _get_cache_path(name: str, tool: ExternalTool) -> Path:
     # Only the folder has the version, because helm reads the name of its executable.
     executable = name.rstrip("34") if name.startswith("helm") else name
-    return get_cache_folder() / f"{name}-{program.version}" / executable
+    return get_cache_folder() / f"{name}-{tool.version}" / executable
 
 
 def _move_into_place(built: Path, destination: Path) -> None:
@@ -339,7 +343,7 @@ def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel) -> None
 
 
 def find_go() -> str:
-    """Return the path of the installed Go, or else download Go. Raises MissingProgram."""
+    """Return the path of the installed Go, or else download Go. Raises MissingTool."""
     if installed := shutil.which("go") or shutil.which("/usr/local/go/bin/go"):
         return installed
     folder = get_cache_folder() / f"go-{_GO.version}"
@@ -347,7 +351,7 @@ def find_go() -> str:
         try:
             package = asyncio.run(_download_go())
         except Unavailable as error:
-            raise MissingProgram(
+            raise MissingTool(
                 f"Go is not installed, and can't be downloaded: {error.message}. "
                 "Install Go 1.26 or later"
             ) from error
@@ -356,7 +360,7 @@ def find_go() -> str:
 
 
 async def _download_go() -> bytes:
-    channel = Channel(read_settings().program_channel)
+    channel = Channel(read_settings().tool_channel)
     archive = await _GO.find_archive(channel)
     package = await download(channel.locate(archive.platform, archive.file))
     verify_checksum(package, archive)
@@ -381,7 +385,7 @@ def _build(path: Path, recipe: FromGo) -> None:
     go = find_go()
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
-    recipe_folder = PROGRAMS_FOLDER / recipe.folder
+    recipe_folder = TOOLS_FOLDER / recipe.folder
     subprocess.run(
         [go, "build", *arguments],
         cwd=recipe_folder,
@@ -403,7 +407,7 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
     command = [find_go(), "mod", "download", "-json", recipe.module]
     module = json.loads(subprocess.run(command, cwd=path, capture_output=True, check=True).stdout)
     if module["Sum"] != recipe.checksum:
-        raise MissingProgram(f"{recipe.module} has the hash {module['Sum']}, not {recipe.checksum}")
+        raise MissingTool(f"{recipe.module} has the hash {module['Sum']}, not {recipe.checksum}")
     for pattern in recipe.patterns:
         for file in Path(module["Dir"]).glob(pattern):
             shutil.copyfile(file, path / file.name)
@@ -411,21 +415,21 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
 
 def _download(path: Path, recipe: FromChannel) -> None:
     try:
-        channel = Channel(read_settings().program_channel)
+        channel = Channel(read_settings().tool_channel)
         archive = asyncio.run(recipe.pin.find_archive(channel))
         asyncio.run(download_executable(channel, archive, path))
     except Unavailable as error:
-        raise MissingProgram(error.message) from error
+        raise MissingTool(error.message) from error
 
 
 def main(names: Sequence[str] = ()) -> int:
-    """Build these programs, or else all that a test needs. Return 1 if one is missing in CI."""
+    """Build these tools, or else all that a test needs. Return 1 if one is missing in CI."""
     missing_count = 0
     for name in names or list_required():
         started_at = time.monotonic()
         try:
             path = find_or_build(name)
-        except MissingProgram as error:
+        except MissingTool as error:
             print(f"{name}: skipped, {error}", flush=True)
             missing_count += 1
         except subprocess.CalledProcessError as error:

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.support.tools.build import MissingProgram, get_cache_folder
+from tests.support.tools.build import MissingTool, get_cache_folder
 
 SUITE = "trixie"
 PACKAGES = "ca-certificates,curl,git"
@@ -23,10 +23,10 @@ UNUSED_FOLDERS = (
 def build_debian_root() -> Path:
     """Return the cached root folder. The first call builds it, which takes a few minutes.
 
-    Raises MissingProgram without root permissions or debootstrap.
+    Raises MissingTool without root permissions or debootstrap.
     """
     if os.geteuid() != 0 or shutil.which("debootstrap") is None:
-        raise MissingProgram("container tests need root permissions and the package debootstrap")
+        raise MissingTool("container tests need root permissions and the package debootstrap")
     root = get_cache_folder() / f"debian-{SUITE}"
     root.parent.mkdir(parents=True, exist_ok=True)
     with root.with_suffix(".lock").open("w") as lock:

@@ -1,4 +1,4 @@
-"""Third-party programs for tests outside of `tests/real`."""
+"""Third-party tools for tests outside of `tests/real`."""
 
 import asyncio
 import os
@@ -10,14 +10,14 @@ from foretell.errors import InvalidRequest
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
 from foretell.system.process import Limits
-from foretell.system.programs import Program, Programs
 from foretell.system.settings import Settings, read_settings
+from foretell.system.toolchain import ExternalTool, Toolchain
 
 
-def find_program(program: Program) -> Path:
-    """Find or download a program as Foretell does. If that fails, skip the test, or fail in CI."""
+def find_tool(tool: ExternalTool) -> Path:
+    """Find or download a tool as Foretell does. If that fails, skip the test, or fail in CI."""
     try:
-        return asyncio.run(Programs(read_settings()).find(program))
+        return asyncio.run(Toolchain(read_settings()).find(tool))
     except InvalidRequest as error:
         if os.environ.get("CI") == "true":
             pytest.fail(error.message, pytrace=False)
@@ -25,4 +25,4 @@ def find_program(program: Program) -> Path:
 
 
 def make_opa(executable: Path, limits: Limits = LIMITS, *, has_plugins: bool = False) -> Opa:
-    return Opa(Programs(Settings(opa=executable)), limits, has_plugins=has_plugins)
+    return Opa(Toolchain(Settings(opa=executable)), limits, has_plugins=has_plugins)

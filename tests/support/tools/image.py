@@ -49,7 +49,7 @@ class Image:
 
 @contextmanager
 def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Image]:
-    """Build and mount the image, with the programs that are already built. Layers are cached."""
+    """Build and mount the image, with the tools that are already built. Layers are cached."""
     storage = get_cache_folder() / "containers"
     buildah = [str(find("buildah")), f"--root={storage}/images", f"--runroot={storage}/run"]
 
@@ -57,7 +57,7 @@ def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Imag
         return subprocess.check_output([*buildah, *arguments], text=True).strip()
 
     storage.mkdir(parents=True, exist_ok=True)
-    with (storage / "lock").open("w") as lock, tempfile.TemporaryDirectory() as programs:
+    with (storage / "lock").open("w") as lock, tempfile.TemporaryDirectory() as tools:
         # A second test process waits, and then finds all layers in the cache.
         fcntl.flock(lock, fcntl.LOCK_EX)
         base = f"localhost/{debian_root.name}"
@@ -67,8 +67,8 @@ def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Imag
             run("commit", "--rm", container, base)
 
         for name in ("helm4", "kustomize", "opa", "kube-apiserver", "etcd"):
-            shutil.copy2(find(name), programs)
-        options = f"--build-arg BASE_IMAGE={base} --build-context programs={programs}"
+            shutil.copy2(find(name), tools)
+        options = f"--build-arg BASE_IMAGE={base} --build-context tools={tools}"
         variables = [f"BUILDER={shlex.join(buildah)}", f"IMAGE={NAME}", f"BUILD_OPTIONS={options}"]
         env = os.environ | {"BUILDAH_ISOLATION": "chroot", "BUILDAH_LAYERS": "true"}
         subprocess.run(["make", "image", *variables], cwd=ROOT, env=env, check=True)

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.cli.progress import show_progress
 from foretell.planning.planner import sum_progress
-from foretell.system.program_log import describe_activity, report_activity
+from foretell.system.tool_log import describe_activity, report_activity
 
 
 def test_each_reason_to_wait_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:

@@ -110,10 +110,10 @@ def test_reads_a_plan_from_standard_input(foretell, monkeypatch: pytest.MonkeyPa
 def test_reads_a_binary_plan_in_the_folder_with_its_providers(foretell) -> None:
     Path("infra/.terraform").mkdir(parents=True)
     Path("infra/plan").write_bytes(b"PK\x03\x04")
-    program = Path("program")
-    program.write_text(f"#!/bin/sh\ntest -d .terraform && cat <<'END'\n{DELETE}\nEND\n")
-    program.chmod(0o755)
-    code, stdout, _ = foretell("show", "infra/plan", "--bin", "./program")
+    tool = Path("tool")
+    tool.write_text(f"#!/bin/sh\ntest -d .terraform && cat <<'END'\n{DELETE}\nEND\n")
+    tool.chmod(0o755)
+    code, stdout, _ = foretell("show", "infra/plan", "--bin", "./tool")
     assert (code, "x.a will be destroyed" in stdout) == (0, True)
 
 
@@ -173,7 +173,7 @@ def test_applies_masks_from_options(foretell, monkeypatch: pytest.MonkeyPatch) -
         (["show", "main.tf"], "main.tf: the plan is not JSON"),
         (["compare", "-", "-"], "only one of the two"),
         (["show", "delete.json", "--mask-regex", "("], "mask pattern"),
-        (["show", "binary", "--bin", "no-such-program"], "no-such-program was not found"),
+        (["show", "binary", "--bin", "no-such-tool"], "no-such-tool was not found"),
     ],
 )
 def test_wrong_input_gives_a_clear_message(foretell, arguments: list[str], message: str) -> None:

@@ -1,4 +1,4 @@
-"""The edits that let helmfile succeed without programs, variables and secret backends."""
+"""The edits that let helmfile succeed without tools, variables and secret backends."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def test_it_finds_uses_as_go_reads_a_template(path: str, text: str, is_use: bool
     assert bool(edit_file(path, text).uses) == is_use
 
 
-def test_it_leaves_the_templates_of_other_programs_alone() -> None:
+def test_it_leaves_the_templates_of_other_tools_alone() -> None:
     text = 'vault: {{ env "VAULT_ADDR" }}'
     assert edit_file("values.yaml", text).text == text
 

@@ -18,6 +18,8 @@ def _forget_warnings() -> None:
     ("old", "text", "new", "value"),
     [
         ("approval_days", "2", "approval_ttl", timedelta(days=2)),
+        ("download_programs", "false", "download_tools", False),
+        ("program_channel", "mirror", "tool_channel", "mirror"),
     ],
 )
 def test_an_old_name_is_read_with_a_warning(

@@ -1,4 +1,4 @@
-"""Write values as HCL literals. The tests in tests/real read them with the real program."""
+"""Write values as HCL literals. The tests in tests/real read them with the real tool."""
 
 from decimal import Decimal
 from typing import Any

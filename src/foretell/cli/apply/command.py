@@ -32,8 +32,8 @@ from foretell.errors import InvalidRequest
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
 from foretell.system.git import Checkouts
-from foretell.system.programs import Programs
 from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings
+from foretell.system.toolchain import Toolchain
 from foretell.system.tree import find_work_tree, is_inside_any, make_private_folder
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
 from foretell.terraform.driver import ERRORED_STATE
@@ -187,7 +187,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
                 partial(source.rules.evaluate, source.stack),
                 private_files=(key_file,) if key_file else (),
                 allows_provisioners=allow_provisioners,
-                terragrunt=await find_terragrunt(Programs(settings)) if unit else None,
+                terragrunt=await find_terragrunt(Toolchain(settings)) if unit else None,
             )
             control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
             agent_settings = make_agent_settings(settings, trusted=True)

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from foretell.errors import ProgramUnusable
+from foretell.errors import ToolUnusable
 from foretell.system.settings import Settings
 
 
@@ -12,10 +12,10 @@ async def find_demo_helm(settings: Settings) -> Path:
     Raises InvalidRequest if it can't be downloaded.
     """
     from foretell.kubernetes.helm.client import inspect_helm
-    from foretell.system.programs import HELM, Programs
+    from foretell.system.toolchain import HELM, Toolchain
 
-    programs = Programs(settings)
+    toolchain = Toolchain(settings)
     try:
-        return settings.helm or (await inspect_helm(await programs.find(HELM))).path
-    except ProgramUnusable:
-        return await programs.find_pinned(HELM)
+        return settings.helm or (await inspect_helm(await toolchain.find(HELM))).path
+    except ToolUnusable:
+        return await toolchain.find_pinned(HELM)

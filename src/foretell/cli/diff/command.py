@@ -52,8 +52,8 @@ from foretell.secrets.names import SecretNames
 from foretell.system.api_server import ApiServers
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import get_outdated_branch_warning
-from foretell.system.programs import Programs
 from foretell.system.sandbox import ThreadIsolation
+from foretell.system.toolchain import Toolchain
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
 
@@ -317,8 +317,8 @@ def _make_api_servers() -> ApiServers | None:
     from foretell.system.settings import read_settings  # slow to import
 
     settings = read_settings()
-    programs = Programs(settings)
-    return ApiServers(programs, settings.crd_schemas) if settings.validate_objects else None
+    toolchain = Toolchain(settings)
+    return ApiServers(toolchain, settings.crd_schemas) if settings.validate_objects else None
 
 
 async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:

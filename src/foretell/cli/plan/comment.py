@@ -29,9 +29,9 @@ from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.ids import new_id
-from foretell.system.programs import Programs
 from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
+from foretell.system.toolchain import Toolchain
 from foretell.system.tree import WORKTREE
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.text.invisible import escape_invisible
@@ -159,7 +159,7 @@ async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> str
 
     from foretell.policy.opa import Opa  # slow to import
 
-    opa = Opa(Programs(settings), has_plugins=has_plugin_agents())
+    opa = Opa(Toolchain(settings), has_plugins=has_plugin_agents())
     try:
         await opa.check([rule for policy in policies for rule in list_rules(policy)])
     except InvalidRequest as error:

@@ -9,7 +9,7 @@ import typer
 from foretell.cli.log import show_warnings
 from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
-from foretell.errors import InvalidRequest, ProgramUnusable
+from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.plan import CommitRef, PlanRequest
@@ -135,7 +135,7 @@ async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy])
             problems = await validator.check([rule])
         except InvalidRequest as error:
             problems = error.problems
-        except ProgramUnusable:
+        except ToolUnusable:
             return
 
         for problem in problems:

@@ -46,8 +46,8 @@ from foretell.model.verdict import (
 from foretell.policy.opa import Opa
 from foretell.policy.suite import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
 from foretell.policy.suite import run_tests as run_rule_tests
-from foretell.system.programs import Programs
 from foretell.system.settings import read_settings
+from foretell.system.toolchain import Toolchain
 from foretell.text.invisible import escape_invisible
 
 app = typer.Typer(help="Check and test policy rules, and override denials.", no_args_is_help=True)
@@ -74,7 +74,7 @@ Files = Annotated[
 
 
 def _make_opa() -> Opa:
-    return Opa(Programs(read_settings()), has_plugins=has_plugin_agents())
+    return Opa(Toolchain(read_settings()), has_plugins=has_plugin_agents())
 
 
 @app.command("check")

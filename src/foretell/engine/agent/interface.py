@@ -23,9 +23,9 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.programs import Programs
 from foretell.system.rate_limit import RateLimiter
 from foretell.system.sandbox import Isolation
+from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False)
 """The proof that a pull request and its target branch give an agent the same inputs."""
@@ -157,7 +157,7 @@ class AgentTools:
     templates: Templates
     cache: MemoryCache
     isolation: Isolation
-    programs: Programs
+    toolchain: Toolchain
     rate_limiter: RateLimiter
     secret_key: bytes = field(repr=False)
     settings: AgentSettings
@@ -165,6 +165,6 @@ class AgentTools:
     downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
 
     async def aclose(self) -> None:
-        """Stop the programs that the tools have started."""
+        """Stop the processes that the tools have started."""
         if self.api_servers:
             await self.api_servers.aclose()

@@ -1,6 +1,6 @@
 """On a server: fetch a pull request's repository, and limit what its own inventory can configure.
 
-Anybody who can push a branch can write that inventory, so it gets no URL, secret or program.
+Anybody who can push a branch can write that inventory, so it gets no URL, secret or tool.
 """
 
 from collections.abc import Collection

@@ -156,7 +156,7 @@ class PlanInputs:
     `changes` are the files that differ between the sources. The other fields are for a pull request
     (ADR 30). `base_configs` describe the same deployment as the target branch configures it. Their
     targets are planned too, if they differ. With `authority`, a config can use only the secrets,
-    URLs and programs that one of these inventories uses.
+    URLs and tools that one of these inventories uses.
 
     `assumptions` and `amendments` go into the context of a target. The key of an assumption is the
     identifier of a resource, and that of amendments is a `Target.key`.

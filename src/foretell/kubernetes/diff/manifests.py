@@ -31,7 +31,7 @@ from foretell.text.yaml import (
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \w[\w./:@+-]*+\nDigest: sha256:\w*+\n")
 """Helm prints this before the manifests of a chart that it pulls from an OCI registry.
 
-Other programs read the lines as YAML, so they must not open a string.
+Other tools read the lines as YAML, so they must not open a string.
 """
 _LIST_FIELDS = frozenset({"apiVersion", "kind", "metadata", "items"})
 _METADATA_FIELDS = frozenset({"name", "namespace", "annotations"})

@@ -20,9 +20,9 @@ from foretell.model.finding import Finding, sort_findings
 from foretell.model.impact import assess_change
 from foretell.model.result import KindResult, ResourceChange
 from foretell.system.api_server import ApiServers, CannotStart
-from foretell.system.program_log import explain_programs
 from foretell.system.sandbox import Isolation
 from foretell.system.schema_catalog import SchemaCatalog
+from foretell.system.tool_log import explain_tools
 
 _MAX_SCHEMAS = 50
 
@@ -68,7 +68,7 @@ async def collect_findings(
     cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
     if cluster.catalog_crds:
         dry_run = await isolation.run(plan_dry_run, cluster)
-    with explain_programs("to let an API server validate the change"):
+    with explain_tools("to let an API server validate the change"):
         validation = await _validate(cluster, dry_run, isolation, servers)
     validation = replace(validation, catalog_problem=problem)
     review = Review()

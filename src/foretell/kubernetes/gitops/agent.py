@@ -44,7 +44,7 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.program_log import explain_programs
+from foretell.system.tool_log import explain_tools
 from foretell.system.tree import is_empty_folder
 from foretell.text.urls import Url, parse_url_or_path
 
@@ -356,7 +356,7 @@ async def _render_installs(
         assert release
         assert isinstance(source.spec, DeploySpec)
         spec = replace(source.spec, sources=(replace(release, is_install=True),))
-        with explain_programs("a new release may render otherwise as an install"):
+        with explain_tools("a new release may render otherwise as an install"):
             return replace(await render_source(context, replace(source, spec=spec)), source=source)
 
     replacements = {}

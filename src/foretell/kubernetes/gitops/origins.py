@@ -12,13 +12,13 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, S
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.system.program_log import explain_programs
+from foretell.system.tool_log import explain_tools
 
 
 async def add_origins(pairs: SourcePairs, context: RenderContext) -> SourcePairs:
     """Give each new or edited object its file. `context` is that of the proposed side."""
     finder = _OriginFinder(pairs, replace(context.reset_limit(), tracks_origins=True))
-    with explain_programs("again, to find the file of a changed object"):
+    with explain_tools("again, to find the file of a changed object"):
         return replace(pairs, pairs=[await finder.complete(pair) for pair in pairs.pairs])
 
 

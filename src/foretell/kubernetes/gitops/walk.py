@@ -63,8 +63,8 @@ from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
-from foretell.system.program_log import explain_programs, report_activity
 from foretell.system.reads import Changes
+from foretell.system.tool_log import explain_tools, report_activity
 from foretell.text.nested import get_field, get_map
 from foretell.text.paths import list_parents
 from foretell.text.yaml import dump
@@ -111,7 +111,7 @@ async def walk_sources(
         current_side = WalkedSide(contexts[0], current.sources) if current else None
         proposed_side = WalkedSide(contexts[-1], proposed.sources) if proposed else None
         walk = _Walk(current_side, proposed_side, finder, context)
-        with explain_programs(_WALKS_AGAIN) if number else nullcontext():
+        with explain_tools(_WALKS_AGAIN) if number else nullcontext():
             pairs = await walk.run()
         learned = await facts.learn(pairs, contexts)
         if learned == facts:
@@ -145,7 +145,7 @@ def _extend_root(
 
 
 class _Need(StrEnum):
-    """Why a source is rendered. The debug log shows this with each program."""
+    """Why a source is rendered. The debug log shows this with each tool."""
 
     AFFECTED = "the change affects it"
     ALL = "this plan renders all sources"
@@ -385,7 +385,7 @@ class _Walk:
         deployers = entry.source.deployers
         self._rendered_inputs[deployers] = entry.inputs
         name = entry.describe(self._rendered_inputs.get(deployers[:-1], Inputs()))
-        with explain_programs(f"{name}: {self._needed[entry.key]}"), report_activity(name):
+        with explain_tools(f"{name}: {self._needed[entry.key]}"), report_activity(name):
             return await self._render_once(entry)
 
     async def _render_once(self, entry: _Entry) -> Render:

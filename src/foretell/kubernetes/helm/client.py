@@ -13,7 +13,7 @@ from foretell.errors import (
     AgentRejected,
     AgentUnavailable,
     InvalidRequest,
-    ProgramUnusable,
+    ToolUnusable,
     Unavailable,
 )
 from foretell.system.network import Network
@@ -25,7 +25,7 @@ from foretell.system.process import (
     ProcessError,
     run,
 )
-from foretell.system.programs import HELM
+from foretell.system.toolchain import HELM
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024
 MAX_MEMORY_BYTES = 1024**3
@@ -56,23 +56,23 @@ class HelmBinary:
 
 
 async def get_helm(tools: AgentTools) -> HelmBinary:
-    """Return helm. Raises ProgramUnusable if it's missing or too old."""
-    path = await tools.programs.find(HELM)
+    """Return helm. Raises ToolUnusable if it's missing or too old."""
+    path = await tools.toolchain.find(HELM)
     return await tools.cache.get_or_create(f"helm:{path}", lambda: inspect_helm(path))
 
 
 async def inspect_helm(path: Path) -> HelmBinary:
-    """Return helm with its version. Raises ProgramUnusable if it doesn't run or is too old."""
+    """Return helm with its version. Raises ToolUnusable if it doesn't run or is too old."""
     limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
     except ProcessError as error:
-        raise ProgramUnusable(f"cannot run helm at {path}: {error.message}") from error
+        raise ToolUnusable(f"cannot run helm at {path}: {error.message}") from error
     version = _VERSION.match(completed.stdout.decode("utf-8", "replace").strip())
     if completed.returncode != 0 or version is None:
-        raise ProgramUnusable(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
+        raise ToolUnusable(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
     if (int(version[1]), int(version[2])) < _MINIMUM_VERSION:
-        raise ProgramUnusable(f"helm at {path} is {version[0]}: install 3.17 or newer")
+        raise ToolUnusable(f"helm at {path} is {version[0]}: install 3.17 or newer")
     return HelmBinary(path, version[0].removeprefix("v"))
 
 

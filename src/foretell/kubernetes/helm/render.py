@@ -54,8 +54,8 @@ from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
-from foretell.system.program_log import explain_programs
 from foretell.system.scratch import get_scratch_folder
+from foretell.system.tool_log import explain_tools
 from foretell.system.tree import safe_join
 from foretell.text.nested import FieldPath, find_strings, format_path, get_map, get_maps
 from foretell.text.yaml import load_plain_values
@@ -329,7 +329,7 @@ class HelmRenderer:
             return HelmOutput(text)
         # The first render has validated the values, which can take longer than all the rest.
         again = replace(inputs, skips_schema_validation=True)
-        with explain_programs("again, because the chart may render random values"):
+        with explain_tools("again, because the chart may render random values"):
             other_renders = await self._render_again(tools, binary, again, other_revision)
         templates, crds = split_crds_folder(text)
         lines = set(templates.splitlines())

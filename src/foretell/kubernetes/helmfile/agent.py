@@ -35,8 +35,8 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
-from foretell.system.program_log import explain_programs
 from foretell.system.reads import Changes, Reads
+from foretell.system.tool_log import explain_tools
 from foretell.text.wording import join_names
 
 _NEW_USE = RenderProblem(
@@ -91,7 +91,7 @@ class HelmfileAgent(ManifestsAgent):
         ):
             return ()
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
-        with explain_programs(f"to list the releases of the helmfile, because {reason}"):
+        with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             sets = await self._compute_sides(sides, opened, finder)
         if any(item.failure for item in sets):  # then the other side's releases can't be compared
             is_repaired = sets[0].failure and sets[0].failure.is_error and not sets[-1].failure

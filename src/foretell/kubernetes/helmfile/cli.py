@@ -40,9 +40,9 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
 from foretell.system.process import CompletedProcess, Limits, run
-from foretell.system.programs import HELM, HELMFILE, Program
 from foretell.system.reads import Reads
 from foretell.system.scratch import get_scratch_folder
+from foretell.system.toolchain import HELM, HELMFILE, ExternalTool
 from foretell.system.tree import safe_join
 from foretell.text.wording import shorten
 
@@ -57,7 +57,7 @@ _SOURCE = re.compile(r"(?m)^---\n#  Source: (.*)$")
 _MISSING_HELM = re.compile(rb'exec: "(helm[\w.-]{1,40})": executable file not found')
 _MAX_HELM_NAMES = 5
 _VARIABLE_NAME = re.compile(r"\b(?!GO|HELM|LD_)[A-Z][A-Z0-9_]{1,60}\b")
-"""Matches what may be a variable's name, except for those that configure the programs."""
+"""Matches what may be a variable's name, except for those that configure the tools."""
 _MAX_VARIABLES = 5000
 _COMMON_VARIABLES = (
     "CI", "HOME", "USER", "PWD", "SHELL", "HOSTNAME", "LANG", "KUBECONFIG", "GITHUB_ACTIONS",
@@ -97,13 +97,13 @@ class Build:
 class _Command:
     """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders.
 
-    `file` is the helmfile or its folder. `programs` is its PATH, with links to `helm`.
+    `file` is the helmfile or its folder. `bin_dir` is its PATH, with links to `helm`.
     """
 
     argv: Sequence[str]
     file: Path
     helm: Path
-    programs: Path
+    bin_dir: Path
     copy: Path
     folder: Path
     timeout: timedelta
@@ -125,7 +125,7 @@ class _Command:
         env = {
             "HOME": "/nonexistent",
             **dict.fromkeys(variables, "true"),
-            "PATH": str(self.programs),
+            "PATH": str(self.bin_dir),
             "TMPDIR": str(self.folder),
             "HELMFILE_CACHE_HOME": str(self.folder),
             **GO_MEMORY_ENV,
@@ -144,7 +144,7 @@ class _Command:
         name = "helm"
         for _ in range(_MAX_HELM_NAMES):
             with suppress(FileExistsError):
-                (self.programs / name).symlink_to(self.helm)
+                (self.bin_dir / name).symlink_to(self.helm)
             completed = await self.run()
             if not (missing := _MISSING_HELM.search(completed.stderr)):
                 break
@@ -184,14 +184,14 @@ async def build_helmfile(
     helmfile, helm = [await _find_binary(tools, name) for name in (HELMFILE, HELM)]
     with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
         parent = Path(name).resolve()
-        copy, folder, programs = parent / "repository", parent / "temporary", parent / "programs"
+        copy, folder, bin_dir = parent / "repository", parent / "temporary", parent / "bin"
         folders, edited = await tools.isolation.run(_copy_checkout, root, copy)
-        programs.mkdir()
+        bin_dir.mkdir()
         folder.mkdir()
         (folder / "Chart.yaml").touch()
         # With this chart in place of all others, helmfile neither pulls nor converts any.
         argv = [str(helmfile), f"--chart={folder}", f"--environment={environment}"]
-        command = _Command(argv, copy / path, helm, programs, copy, folder, timeout)
+        command = _Command(argv, copy / path, helm, bin_dir, copy, folder, timeout)
         try:
             if can_confine():
                 with closing(OpenedFiles(copy, folders)) as watch:
@@ -213,12 +213,12 @@ async def build_helmfile(
         return build
 
 
-async def _find_binary(tools: AgentTools, program: Program) -> Path:
-    """Return the program itself. A script that starts it couldn't run confined, or without PATH."""
-    path = (await tools.programs.find(program)).resolve()
+async def _find_binary(tools: AgentTools, tool: ExternalTool) -> Path:
+    """Return the tool itself. A script that starts it couldn't run confined, or without PATH."""
+    path = (await tools.toolchain.find(tool)).resolve()
     with suppress(OSError), path.open("rb") as file:
         if file.read(2) == b"#!":
-            return await tools.programs.find_pinned(program)
+            return await tools.toolchain.find_pinned(tool)
     return path
 
 

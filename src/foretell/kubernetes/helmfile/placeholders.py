@@ -1,4 +1,4 @@
-"""Edit a repository's files so that helmfile needs no program, variable or secret backend.
+"""Edit a repository's files so that helmfile needs no tool, variable or secret backend.
 
 Safety doesn't depend on these edits: if one is missed, the confined helmfile fails.
 Source: helmfile's docs, "Templating", "Hooks" and "Secrets".
@@ -72,7 +72,7 @@ def edit_file(path: str, text: str) -> EditedFile:
     is_template = is_state or path.endswith((".gotmpl", ".tpl"))
     edited = _ACTION.sub(lambda action: _edit_action(action[0], needs), text)
     calls = list(_find_calls(text))
-    # In other files, such text is usually a template for another program, such as Helm.
+    # In other files, such text is usually a template for another tool, such as Helm.
     if not is_template:
         edited = text
         calls = [(action, call) for action, call in calls if call["function"] in _READERS]

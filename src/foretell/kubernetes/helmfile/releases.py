@@ -75,7 +75,7 @@ _OTHER_OPTIONS = frozenset(
         "suppress-output-line-regex", "suppress-secrets", "three-way-merge",
     )
 )  # fmt: skip
-"""The options of helm that neither change what it renders, nor start a program."""
+"""The options of helm that neither change what it renders, nor start a tool."""
 _FOLLOWED_OPTIONS = frozenset({"--include-crds", "--no-hooks", "--skip-crds", "--skip-tests"})
 _RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = ("jsonPatches", "strategicMergePatches", "transformers", "dependencies")

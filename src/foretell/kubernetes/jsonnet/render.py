@@ -11,7 +11,7 @@ from typing import Any
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentRejected, NotRenderable, ProgramUnusable
+from foretell.errors import AgentRejected, NotRenderable, ToolUnusable
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
@@ -84,9 +84,7 @@ def _raise_error(
     status, file = completed.returncode, program.file
     reason = completed.stderr.rpartition(b"\0")[2].decode(errors="replace")
     if status == child.MISSING_LIBRARY:
-        raise ProgramUnusable(
-            f"{file} needs the Python package gojsonnet. Install it, which needs Go"
-        )
+        raise ToolUnusable(f"{file} needs the Python package gojsonnet. Install it, which needs Go")
     if status == child.MISSING_IMPORT:
         message = f"cannot find the import {reason} of {file}"
         if program.missing_import_hint:

@@ -43,5 +43,5 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
         reads = Reads((await context.check_out(source.location)).resolve())
         program = await context.tools.isolation.run(prepare_program, reads, source)
         names, timeout = get_name_patterns(context.compare), context.config.timeout
-        async with context.shared_state.program_semaphore:
+        async with context.shared_state.tool_semaphore:
             return await render_program(context.tools, source, program, timeout, names)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AmbiguousYaml, ProgramUnusable
+from foretell.errors import AmbiguousYaml, ToolUnusable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.kustomization import ROOT_FOLDER, KustomizeBuild
@@ -22,8 +22,8 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, pars
 from foretell.secrets.masking import Secrets
 from foretell.system.output import tail
 from foretell.system.process import Limits, run
-from foretell.system.programs import KUSTOMIZE
 from foretell.system.scratch import get_scratch_folder
+from foretell.system.toolchain import KUSTOMIZE
 
 _ORIGIN = "config.kubernetes.io/origin"
 _ANNOTATIONS = {
@@ -50,7 +50,7 @@ async def run_kustomize(
 
     If the build fails, raises AgentRejected with kustomize's message.
     """
-    path = await tools.programs.find(KUSTOMIZE)
+    path = await tools.toolchain.find(KUSTOMIZE)
     argv = [str(path), "kustomize" if path.name.startswith("kubectl") else "build"]
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
@@ -69,14 +69,14 @@ async def run_kustomize(
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
     """Return the version of kustomize, or of the one in kubectl. Raises MachineFailure."""
-    path = await tools.programs.find(KUSTOMIZE)
+    path = await tools.toolchain.find(KUSTOMIZE)
 
     async def read_version() -> tuple[int, ...]:
         options = ["--client"] if path.name.startswith("kubectl") else []
         limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
         completed = await run([str(path), "version", *options], limits=limits)
         if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
-            raise ProgramUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
+            raise ToolUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
         return tuple(map(int, version.groups()))
 
     return await tools.cache.get_or_create(f"kustomize:{path}", read_version)

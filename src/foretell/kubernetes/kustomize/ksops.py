@@ -24,7 +24,7 @@ def list_files(config: Any) -> list[str] | None:
 
 
 def _runs_ksops(script: Any) -> bool:
-    """Return whether the annotation `config.kubernetes.io/function` names only that program."""
+    """Return whether the annotation `config.kubernetes.io/function` names only that tool."""
     words = [word for line in str(script).splitlines() for word in line.partition("#")[0].split()]
     return words[:-1] == ["exec:", "path:"] and words[-1].rpartition("/")[2] == "ksops"
 

@@ -174,7 +174,7 @@ async def _run_kustomize(
     }
 
     async def run() -> RenderResult:
-        async with context.shared_state.program_semaphore:
+        async with context.shared_state.tool_semaphore:
             build_with_charts = replace(build, files=files)
             return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
 

@@ -11,7 +11,7 @@ from foretell.kubernetes.sources.fields import Fields
 class AllowList:
     """The fields of one map in a CRD. Each text has field names, separated by spaces.
 
-    `implemented` fields are read, or are passed whole to the program that reads them. `irrelevant`
+    `implemented` fields are read, or are passed whole to the tool that reads them. `irrelevant`
     ones can't change what is deployed. `unsupported` ones make the result unknown if they're set.
     `nested` has the list for each field that is a map, or a list of maps, with fields of its own.
     """

@@ -62,7 +62,7 @@ class RepositoryReader:
             self.reads.excluded.add(self.relative_path(path))
 
     def record_possible_inputs(self, path: Path) -> None:
-        """Record what a program that Foretell doesn't run may read, if it starts at `path`."""
+        """Record what a tool that Foretell doesn't run may read, if it starts at `path`."""
         if self.reads and self.reads.root == self.root:
             self.reads.add_possible_inputs(self.relative_path(path))
 

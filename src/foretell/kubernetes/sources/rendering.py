@@ -106,7 +106,7 @@ class FileRenderer(Renderer[S]):
     def recognize(self, files: RepositoryFiles, paths: Sequence[str]) -> Mapping[str, Set[str]]:
         """Return those of its `paths` that are sources, each with the other files that it reads.
 
-        This is an estimate for discovery, from the text. It must not run a program.
+        This is an estimate for discovery, from the text. It must not run a tool.
         """
         return {path: set() for path in paths}
 
@@ -135,7 +135,7 @@ class SharedRenderState:
         )
     )
     helm: HelmRenderer = field(default_factory=HelmRenderer)
-    program_semaphore: asyncio.Semaphore = field(
+    tool_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
     )
 
@@ -406,7 +406,7 @@ class SourceInspector:
         return await self.finder.run(self.context.root, _keep_reads, step, *args)
 
     async def find_possible_inputs(self, locations: Iterable[Remote]) -> Inputs:
-        """Return what a program that Foretell doesn't run may read, if it starts at these paths."""
+        """Return what a tool that Foretell doesn't run may read, if it starts at these paths."""
         inputs = Inputs()
         for location in locations:
             if isinstance(location, GitPath) and self.may_be_local(location):

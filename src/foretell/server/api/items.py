@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import Workspace
-from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ProgramUnusable
+from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
@@ -182,7 +182,7 @@ async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[P
         for rule in list_rules(policy):
             try:
                 warnings += await services.validator.check([rule])
-            except ProgramUnusable as error:
+            except ToolUnusable as error:
                 problems = [Problem("body", f"{policy.name}: {rule.name}: rego", error.message)]
                 raise InvalidRequest(error.message, problems) from error
     return warnings

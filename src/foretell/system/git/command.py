@@ -13,7 +13,7 @@ from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Una
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, TimedOut, run
-from foretell.system.program_log import explain_programs
+from foretell.system.tool_log import explain_tools
 from foretell.text.urls import HTTP_SCHEMES, Url
 
 LIMITS: Final = Limits(
@@ -130,10 +130,10 @@ async def run_git(
     limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
-    # Local commands must not fetch: a partial clone could run a program named in its git config.
+    # Local commands must not fetch: a partial clone could run a tool named in its git config.
     protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
     try:
-        with explain_programs("to fetch a repository" if remote else "to read the revisions"):
+        with explain_tools("to fetch a repository" if remote else "to read the revisions"):
             return await (remote.run if remote else run)(
                 ["git", *arguments],
                 limits=limits,

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 _NEW_NAMES: Final = {
     "approval_days": "approval_ttl",
+    "download_programs": "download_tools",
+    "program_channel": "tool_channel",
 }
 
 

@@ -145,7 +145,7 @@ class InstallationSettings(_SettingsGroup):
     log_format: Literal["console", "json"] = "console"
     """The format of the log."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
-    """The lowest level that is logged. With `debug`, the log lists each program that runs, with
+    """The lowest level that is logged. With `debug`, the log lists each tool that runs, with
     its duration and the reason."""
 
 
@@ -224,8 +224,8 @@ class AccessSettings(_SettingsGroup):
     commands always do."""
 
 
-class ProgramSettings(_SettingsGroup):
-    """Third-party executables. See `foretell.system.programs`."""
+class ToolSettings(_SettingsGroup):
+    """Third-party executables. See `foretell.system.toolchain`."""
 
     helm: Path | None = None
     """The path of `helm`."""
@@ -237,9 +237,9 @@ class ProgramSettings(_SettingsGroup):
     """The path of `kustomize` or `kubectl`."""
     opa: Path | None = None
     """The path of `opa`."""
-    download_programs: bool = True
-    """Whether to download a missing program."""
-    program_channel: NonEmptyStr = "conda-forge"
+    download_tools: bool = True
+    """Whether to download a missing tool."""
+    tool_channel: NonEmptyStr = "conda-forge"
     """The channel to download from, or the URL of a mirror."""
     validate_objects: bool = True
     """Whether a private kube-apiserver validates changed objects."""
@@ -350,7 +350,7 @@ class Settings(
     InstallationSettings,
     ServerSettings,
     AccessSettings,
-    ProgramSettings,
+    ToolSettings,
     PlanLimitSettings,
     GithubSettings,
     GitlabSettings,

@@ -19,7 +19,7 @@ from foretell.model.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.confinement import Confinement
-from foretell.system.scratch import make_program_tmp_dir, make_staging_dir
+from foretell.system.scratch import make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import ERRORED_STATE, NO_WORKSPACE, CommandFailed, Terraform
 from foretell.terraform.execution.masking import Masker
@@ -73,7 +73,7 @@ from foretell.terraform.plan.remainder import ChangePattern, make_patterns, matc
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import add_encryption_change
 from foretell.terraform.stack import DATA_DIR, Stack
-from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitPrograms, prepare_unit
+from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitTools, prepare_unit
 
 RuleEvaluator = Callable[[KindResult, StateBackend], Awaitable[Sequence[Verdict]]]
 """Evaluates the rules on a plan's result. The backend tells the targets of one stack apart."""
@@ -191,7 +191,7 @@ async def apply_approved(
         parent = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
         work = parent.resolve() / "work"
         work.mkdir()
-        tmp = cleanup.enter_context(make_program_tmp_dir())
+        tmp = cleanup.enter_context(make_tool_tmp_dir())
         root = _prepare_root_module(apply, work, tmp)
         is_confined = await can_isolate()
         if unit := _prepare_unit(apply, work, tmp, is_confined=is_confined):
@@ -247,8 +247,8 @@ def _prepare_unit(
     checkout = Path(
         os.path.normpath(apply.folder / posixpath.relpath("/", f"/{apply.stack.module}"))
     )
-    programs = UnitPrograms(apply.terragrunt, apply.executable, checkout, is_confined)
-    return prepare_unit(apply.stack, work, tmp, programs)
+    unit_tools = UnitTools(apply.terragrunt, apply.executable, checkout, is_confined)
+    return prepare_unit(apply.stack, work, tmp, unit_tools)
 
 
 def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootModule:

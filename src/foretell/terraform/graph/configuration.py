@@ -116,7 +116,7 @@ def parse_module(files: Mapping[str, str]) -> ParsedModule:
         old = blocks.get(key, HclBlock("", (), {}, ()))
         attributes = {**old.attributes, **block.attributes}
         blocks[key] = replace(block, attributes=attributes, blocks=old.blocks + block.blocks)
-    # Which of `a.tf` and `a.tofu` counts depends on the program.
+    # Which of `a.tf` and `a.tofu` counts depends on the tool.
     has_twins = any(name.replace(".tofu", ".tf") in files for name in names if ".tofu" in name)
     return ParsedModule(blocks, "\n".join(texts), len(parsed) == len(names) and not has_twins)
 

@@ -39,7 +39,7 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import DATA_DIR, read_module_files
-from foretell.terraform.terragrunt.copy import UnitPrograms
+from foretell.terraform.terragrunt.copy import UnitTools
 
 _OVERRIDE_FILE: Final = "~foretell_override.tf"
 """Override files are merged in the order of their names, so this one comes last."""
@@ -110,7 +110,7 @@ class PlanEnvironment:
     mask: Callable[[str], str]
     secret_names: SecretNames
     confine: Callable[[Path, Path], Confinement] | None
-    unit_programs: UnitPrograms | None = None
+    unit_tools: UnitTools | None = None
 
 
 class PlanCommands:

@@ -15,10 +15,10 @@ from urllib.parse import quote
 from foretell.errors import AgentRejected
 from foretell.model.plan import InvocationId
 from foretell.system import process_tree
-from foretell.system.scratch import OWNER_LOCK_FILE, make_program_tmp_dir, make_staging_dir
+from foretell.system.scratch import OWNER_LOCK_FILE, make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.stack import DATA_DIR, Stack
-from foretell.terraform.terragrunt.copy import UnitCopy, UnitPrograms, prepare_unit
+from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
 
 MEMORY_PER_PLAN_BYTES: Final = 1024**3
 """Memory that a plan may need: Terraform and one large provider."""
@@ -140,20 +140,20 @@ class WorkingDirectory:
 
 @contextmanager
 def create_working_directory(
-    base_dir: Path, name: str, stack: Stack, programs: UnitPrograms | None = None
+    base_dir: Path, name: str, stack: Stack, unit_tools: UnitTools | None = None
 ) -> Iterator[WorkingDirectory]:
     """Create the folder of one plan below `base_dir` with a copy of `stack`. Delete it at the end.
 
     This process holds a file lock in the folder, so that other processes can tell that the folder
-    is in use. A Terragrunt unit needs `programs`.
+    is in use. A Terragrunt unit needs `unit_tools`.
     """
-    with make_staging_dir(base_dir, prefix=f"{name}-") as parent, make_program_tmp_dir() as tmp:
+    with make_staging_dir(base_dir, prefix=f"{name}-") as parent, make_tool_tmp_dir() as tmp:
         root = parent.resolve() / "work"
         directory = WorkingDirectory(root, stack.copy_to(root / "tree"), tmp)
         for folder in (directory.data_dir, directory.home, directory.plugin_cache):
             folder.mkdir()
-        if stack.unit and programs:
-            unit = prepare_unit(stack, root, tmp, programs)
+        if stack.unit and unit_tools:
+            unit = prepare_unit(stack, root, tmp, unit_tools)
             directory = WorkingDirectory(root, unit.module, tmp, unit)
         yield directory
 
@@ -249,11 +249,11 @@ class RunningPlans:
 
     @asynccontextmanager
     async def create_folder(
-        self, invocation_id: InvocationId, stack: Stack, programs: UnitPrograms | None = None
+        self, invocation_id: InvocationId, stack: Stack, unit_tools: UnitTools | None = None
     ) -> AsyncIterator[WorkingDirectory]:
         """Create a working directory, and stop its plan if another process requests a stop."""
         name = _quote_id(invocation_id)
-        context_manager = create_working_directory(self._base_dir, name, stack, programs)
+        context_manager = create_working_directory(self._base_dir, name, stack, unit_tools)
         creation = asyncio.ensure_future(asyncio.to_thread(context_manager.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:

@@ -18,7 +18,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.secrets.names import get_name_patterns
 from foretell.system.confinement import Confinement
-from foretell.system.programs import TOFU
+from foretell.system.toolchain import TOFU
 from foretell.system.tree import find_work_tree, safe_join
 from foretell.terraform.cli import (
     EXECUTABLE_NAMES,
@@ -58,7 +58,7 @@ from foretell.terraform.plan.stack_result import (
 )
 from foretell.terraform.repositories import LOCAL_REPOSITORY
 from foretell.terraform.stack import Stack, find_version_files, read_stack
-from foretell.terraform.terragrunt.copy import UnitPrograms
+from foretell.terraform.terragrunt.copy import UnitTools
 
 _PLAN_VERSION: Final = re.compile(rb'"terraform_version": ?"([\w.-]++)"')
 _EXACT_VERSION: Final = re.compile(rb"\s*+v?(\d++\.\d++\.\d[\w.-]{0,30})")
@@ -126,7 +126,7 @@ class StackRunner:
             if side and is_destructive:
                 config = (await prepare_side(context, side, self.tools, ("planKey", "env"))).config
                 old = await check_out_stack(context, side, config, self.tools)
-                # The base runs with the head's variables and programs.
+                # The base runs with the head's variables and tools.
                 envs = [item.agent_config.get("env") for item in (side, context.side)]
                 is_comparable = envs[0] == envs[1] and bool(old.unit) == bool(stack.unit)
                 if is_comparable and (has_new_outputs or old.scope != stack.scope):
@@ -144,8 +144,8 @@ class StackRunner:
         environment: PlanEnvironment,
         upstreams: Sequence[PlannedOutputs],
     ) -> StackRun:
-        programs = environment.unit_programs
-        async with self.plans.create_folder(context.invocation_id, stack, programs) as folder:
+        unit_tools = environment.unit_tools
+        async with self.plans.create_folder(context.invocation_id, stack, unit_tools) as folder:
             terraform, unit = (
                 PlanCommands(folder, environment, config.variable_options),
                 folder.unit,
@@ -212,8 +212,10 @@ class StackRunner:
             return comparison, frozenset()
         if base_stack.unit and not stack.unit:
             environment = await self.make_environment(context, head, base_stack)
-        programs = environment.unit_programs
-        async with self.plans.create_folder(context.invocation_id, base_stack, programs) as folder:
+        unit_tools = environment.unit_tools
+        async with self.plans.create_folder(
+            context.invocation_id, base_stack, unit_tools
+        ) as folder:
             terraform = PlanCommands(folder, environment, config.variable_options)
             base_backend = await terraform.find_backend(base_stack.backend_config, config.workspace)
             secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
@@ -228,16 +230,16 @@ class StackRunner:
         await self.tools.isolation.run(stack.check_nesting)
         await self.tools.isolation.run(require_content, stack)
         cli, variables = await self._find_cli(prepared.config.bin, stack), prepared.variables
-        programs = None
+        unit_tools = None
         if stack.unit:
-            find = partial(find_terragrunt, self.tools.programs)
+            find = partial(find_terragrunt, self.tools.toolchain)
             terragrunt = await self.tools.cache.get_or_create("terragrunt", find)
             checkout = find_checkout(context, prepared.config.repository.url)
-            programs = UnitPrograms(terragrunt, cli.path, checkout, await self.can_isolate())
+            unit_tools = UnitTools(terragrunt, cli.path, checkout, await self.can_isolate())
         settings, names = self.tools.settings, get_name_patterns(context.compare)
         confine: Callable[[Path, Path], Confinement] | None = None
         if await self.can_isolate():
-            # A writable home folder has files that this user's other programs run.
+            # A writable home folder has files that this user's other tools run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.checkout
@@ -245,11 +247,11 @@ class StackRunner:
             needed = (
                 cli.path,
                 self.providers.folder,
-                *([programs.terragrunt.path] if programs else ()),
+                *([unit_tools.terragrunt.path] if unit_tools else ()),
             )
             confine = partial(confine_plan, environment=named, private=private, needed=needed)
         timeout = prepared.config.timeout
-        return PlanEnvironment(cli, timeout, variables, prepared.mask, names, confine, programs)
+        return PlanEnvironment(cli, timeout, variables, prepared.mask, names, confine, unit_tools)
 
     async def _find_cli(self, requested: str | None, stack: Stack) -> TerraformCli:
         """Find the executable: the config's `bin`, else FORETELL_TERRAFORM, else search PATH.
@@ -271,7 +273,7 @@ class StackRunner:
             )
         executable = executable or choose_executable(stack.tree / stack.module, stack.unit)
         if executable == TOFU.name:  # download OpenTofu only if it was asked for by name
-            executable = str(await self.tools.programs.find(TOFU))
+            executable = str(await self.tools.toolchain.find(TOFU))
         return await self.tools.cache.get_or_create(
             f"terraform-cli:{executable}", lambda: find_terraform(executable)
         )

@@ -59,7 +59,7 @@ UNSUPPORTED: Final = "unsupported"
 
 
 @dataclass(frozen=True, slots=True)
-class UnitPrograms:
+class UnitTools:
     """The executables for a unit. `checkout` is the user's work tree, or else only its name."""
 
     terragrunt: TerraformCli
@@ -219,9 +219,9 @@ class UnitCopy:
                 )
 
 
-def prepare_unit(stack: Stack, work: Path, tmp: Path, programs: UnitPrograms) -> UnitCopy:
+def prepare_unit(stack: Stack, work: Path, tmp: Path, unit_tools: UnitTools) -> UnitCopy:
     """Set up the copy in `work/tree`, of a stack that is a unit. Raises AgentRejected."""
-    unit, checkout = stack.unit, programs.checkout
+    unit, checkout = stack.unit, unit_tools.checkout
     assert unit is not None, "the stack is a unit"
     if unit.problem:
         raise AgentRejected(unit.problem, reason=UNSUPPORTED)
@@ -234,13 +234,13 @@ def prepare_unit(stack: Stack, work: Path, tmp: Path, programs: UnitPrograms) ->
     for name in ("objects", "refs"):  # `get_repo_root()` asks git
         (tree / ".git" / name).mkdir(parents=True)
     (tree / ".git" / "HEAD").write_text("ref: refs/heads/main\n")
-    _rewrite_configs(stack, tree, programs.terragrunt)
+    _rewrite_configs(stack, tree, unit_tools.terragrunt)
     # An apply has to reach a state in the checkout, so the copy can't cover that.
-    covers_checkout = programs.is_confined and checkout.is_absolute() and not unit.states
+    covers_checkout = unit_tools.is_confined and checkout.is_absolute() and not unit.states
     if checkout.is_absolute():
         _copy_ignored_states(unit, checkout, tree)
     copy = UnitCopy(unit, home, tree, checkout if covers_checkout else tree)
-    _install_wrapper(copy, tmp, programs)
+    _install_wrapper(copy, tmp, unit_tools)
     return copy
 
 
@@ -265,7 +265,7 @@ def _copy_ignored_states(unit: Unit, checkout: Path, tree: Path) -> None:
             shutil.copyfile(state, copy)
 
 
-def _install_wrapper(copy: UnitCopy, tmp: Path, programs: UnitPrograms) -> None:
+def _install_wrapper(copy: UnitCopy, tmp: Path, unit_tools: UnitTools) -> None:
     python = tmp / "python"  # the interpreter's own path may be too long for `#!`, or have spaces
     python.symlink_to(os.path.realpath(sys.executable))
     for script in (copy.executable, copy.home / "terraform"):
@@ -273,8 +273,8 @@ def _install_wrapper(copy: UnitCopy, tmp: Path, programs: UnitPrograms) -> None:
         script.chmod(0o700)
     copy.module.symlink_to(copy.tree / copy.unit.folder)
     config = {
-        "terragrunt": str(programs.terragrunt.path),
-        "terraform": str(programs.terraform),
+        "terragrunt": str(unit_tools.terragrunt.path),
+        "terraform": str(unit_tools.terraform),
         "root": str(copy.root),
         "copy": str(copy.tree),
         "unit": copy.unit.folder,

@@ -56,7 +56,7 @@ class Ambiguity(NamedTuple):
 
 
 LITERAL_MERGE_KEY = "the key << in quotes"
-"""Go writes it without quotes, so it's a merge key for the next program."""
+"""Go writes it without quotes, so it's a merge key for the next tool."""
 
 
 class ParsedDocument(NamedTuple):

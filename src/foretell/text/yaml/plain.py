@@ -43,7 +43,7 @@ def load_plain_documents(
 
 
 def load_plain_values(text: str | bytes, *, source: str) -> list[LoadedDocument]:
-    """Like `load_plain_documents`, for a file of which some programs read only the first one."""
+    """Like `load_plain_documents`, for a file of which some tools read only the first one."""
     documents = load_plain_documents(text, source=source)
     if documents and documents[0].number > 1:
         raise AmbiguousYaml.at(f"{source}, line {documents[0].line}", "an empty first document")

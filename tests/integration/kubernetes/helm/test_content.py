@@ -263,10 +263,10 @@ async def test_credentials_are_passed_to_helm_without_a_file_on_the_disk(tmp_pat
         "#!/bin/sh\n! grep -rq canary . && grep -Rq canary . && echo 'in memory' >&2\nexit 1\n"
     )
     helm.chmod(0o755)
-    program = HelmBinary(helm, "4.0.0")
+    tool = HelmBinary(helm, "4.0.0")
     config = HelmConfig(chart="web", kubeconfig="users: [{user: {token: canary}}]")
     with pytest.raises(AgentUnavailable, match="in memory"):
-        await read_live_release(program, "web", config, UNRESTRICTED)
+        await read_live_release(tool, "web", config, UNRESTRICTED)
 
 
 def test_too_many_values_are_an_error(tmp_path: Path) -> None:

@@ -261,7 +261,7 @@ async def test_a_cluster_of_another_version_is_not_changed(used_folder: Path) ->
         await EmbeddedPostgres(used_folder, ephemeral=True).start()
 
 
-async def test_missing_programs_for_this_platform_are_an_error_with_a_solution(
+async def test_missing_tools_for_this_platform_are_an_error_with_a_solution(
     monkeypatch: pytest.MonkeyPatch, folder: Path
 ) -> None:
     monkeypatch.setattr(binaries, "PACKAGE", "no_such_package")
@@ -299,7 +299,7 @@ class TestAsRoot:
         assert "Uid:\t60743\t60743\t60743\t60743" in status
         assert Path("/etc/passwd").read_text() == users
 
-    async def test_programs_in_a_private_folder_are_copied(
+    async def test_tools_in_a_private_folder_are_copied(
         self, folder: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         private_folder = folder / "closed"
@@ -309,8 +309,8 @@ class TestAsRoot:
         monkeypatch.setattr(binaries, "_is_accessible", lambda *_: False)
         async with EmbeddedPostgres(folder / "d", ephemeral=True) as dsn:
             assert await is_reachable(dsn)
-            program = os.readlink(f"/proc/{read_server_pid(folder / 'd')}/exe")
-        assert Path(program).is_relative_to(folder / "d" / "postgres")
+            tool = os.readlink(f"/proc/{read_server_pid(folder / 'd')}/exe")
+        assert Path(tool).is_relative_to(folder / "d" / "postgres")
 
     async def test_a_folder_that_the_server_cannot_enter_is_named(self, folder: Path) -> None:
         private_folder = folder / "closed"

@@ -1,4 +1,4 @@
-"""The agent `terraform` with a program that fails in many ways and records its calls."""
+"""The agent `terraform` with a tool that fails in many ways and records its calls."""
 
 import asyncio
 import json
@@ -58,16 +58,16 @@ def read_calls(folder: Path) -> list[dict[str, Any]]:
 
 @dataclass(frozen=True)
 class TerraformHarness:
-    """The agent, and the folder of its program."""
+    """The agent, and the folder of its tool."""
 
     tools: AgentTools
     agent: TerraformAgent
-    program_dir: Path
+    tool_dir: Path
     cache: Path
     checkout: Checkout
 
     def set_fault(self, fault: str) -> None:
-        (self.program_dir / "fault").write_text(fault)
+        (self.tool_dir / "fault").write_text(fault)
 
     async def plan(self, **config: Any) -> Done:
         side = make_side({"repository": {"url": "."}, **config}, checkout=self.checkout)
@@ -92,7 +92,7 @@ class TerraformHarness:
     async def wait_until_started(self) -> None:
         """Wait until a plan that never ends runs."""
         async with asyncio.timeout(TIMEOUT):
-            while not (self.program_dir / "started").exists():
+            while not (self.tool_dir / "started").exists():
                 await asyncio.sleep(0.01)
         assert self._list_processes()
 
@@ -114,13 +114,13 @@ async def harness(tmp_path: Path) -> AsyncIterator[TerraformHarness]:
     tree = tmp_path / "tree"
     tree.mkdir()
     (tree / "main.tf").write_text("")
-    program = write_fake(tmp_path / "bin")
-    settings = make_settings(terraform=program, cache_dir=tmp_path / "cache")
+    tool = write_fake(tmp_path / "bin")
+    settings = make_settings(terraform=tool, cache_dir=tmp_path / "cache")
     environ = {"VALUE": SECRET, "KEY": KEY}
     async with agent_tools(settings, trusted=True, environ=environ) as tools:
         checkout = Checkout(str(tree), "")
         yield TerraformHarness(
-            tools, TerraformAgent(tools), program.parent, tmp_path / "cache", checkout
+            tools, TerraformAgent(tools), tool.parent, tmp_path / "cache", checkout
         )
 
 
@@ -160,7 +160,7 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
     harness: TerraformHarness,
 ) -> None:
     await harness.plan(workspace="eu", env=["VALUE"], backendConfig={})
-    by_command = {call["command"]: call for call in read_calls(harness.program_dir)}
+    by_command = {call["command"]: call for call in read_calls(harness.tool_dir)}
     assert list(by_command) == ["version", "init", "workspace", "plan", "show"]
     assert "-lock=false" in by_command["init"]["options"]
     assert {"-lock=false", "-input=false", "-detailed-exitcode"} <= set(
@@ -184,7 +184,7 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
 
 async def test_targets_have_separate_folders(harness: TerraformHarness) -> None:
     await asyncio.gather(harness.plan(), harness.plan())
-    plans = [call for call in read_calls(harness.program_dir) if call["command"] == "plan"]
+    plans = [call for call in read_calls(harness.tool_dir) if call["command"] == "plan"]
     assert len({plan["env"]["TMPDIR"] for plan in plans}) == 2
     assert len({plan["cwd"] for plan in plans}) == 2
 
@@ -249,22 +249,22 @@ async def test_a_contradictory_plan_is_unknown(harness: TerraformHarness) -> Non
 
 
 async def time_out(harness: TerraformHarness, fault: str) -> AgentError:
-    """Let a plan's timeout pass once its program runs, and return the error."""
+    """Let a plan's timeout pass once its tool runs, and return the error."""
     task = asyncio.create_task(harness.get_plan_error(fault, timeout="10m"))
     await harness.wait_until_started()
     skip_time(timedelta(minutes=10))
     return await task
 
 
-async def test_a_timeout_kills_the_program_and_its_children(harness: TerraformHarness) -> None:
+async def test_a_timeout_kills_the_tool_and_its_children(harness: TerraformHarness) -> None:
     error = await time_out(harness, "endless")
     assert error.reason == "timeout"
     assert "600 s" in error.message
-    assert (harness.program_dir / "interrupted").read_text() == "yes"
+    assert (harness.tool_dir / "interrupted").read_text() == "yes"
     assert harness.have_processes_ended()
 
 
-async def test_a_program_that_ignores_the_interrupt_is_killed(
+async def test_a_tool_that_ignores_the_interrupt_is_killed(
     harness: TerraformHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(driver, "GRACE_PERIOD", timedelta(seconds=0.2))
@@ -281,7 +281,7 @@ async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert (harness.program_dir / "interrupted").exists()
+    assert (harness.tool_dir / "interrupted").exists()
     assert harness.have_processes_ended()
     assert harness.list_plan_folders() == []
 
@@ -295,7 +295,7 @@ async def test_abandoning_stops_a_running_plan(harness: TerraformHarness, caller
     await agent.abandon(make_context("terraform", current=None, proposed=make_side({})), None)
     with pytest.raises(AgentRejected, match="was canceled"):
         await task
-    assert (harness.program_dir / "interrupted").exists()
+    assert (harness.tool_dir / "interrupted").exists()
     assert harness.have_processes_ended()
     assert harness.list_plan_folders() == []
 
@@ -340,7 +340,7 @@ async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(harness: Terraf
     assert (await harness.agent.sweep({}, timedelta(hours=1), live)).removed == 1
 
 
-async def test_abandoning_kills_the_program_of_a_killed_worker(harness: TerraformHarness) -> None:
+async def test_abandoning_kills_the_tool_of_a_killed_worker(harness: TerraformHarness) -> None:
     folder = harness.cache / "terraform" / "plans" / "i-1-abc"
     folder.mkdir(parents=True)
     (folder / "lock").touch()
@@ -375,11 +375,11 @@ async def test_without_settings_only_the_command_line_plans(
 
 
 async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
-    program = write_fake(tmp_path / "bin")
+    tool = write_fake(tmp_path / "bin")
     (tmp_path / "ours").mkdir()
     (tmp_path / "theirs").mkdir()
     settings = make_settings(
-        terraform=program,
+        terraform=tool,
         cache_dir=tmp_path / "cache",
         terraform_repositories=(str(tmp_path / "ours"), "https://git.test/acme"),
         terraform_env=("ALLOWED",),
@@ -403,7 +403,7 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
         side = make_side(config, checkout=Checkout(str(tmp_path / "ours"), ""))
         with pytest.raises(AgentRejected, match="bin: /bin/sh is not allowed"):
             await agent.plan(make_context("terraform", current=None, proposed=side), None)
-    assert not (program.parent / "calls").exists()
+    assert not (tool.parent / "calls").exists()
 
 
 async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
@@ -440,7 +440,7 @@ async def test_mask_names_of_the_inventory_apply(harness: TerraformHarness) -> N
 @pytest.mark.parametrize(
     ("binary", "message"),
     [
-        ("tofu", "FORETELL_DOWNLOAD_PROGRAMS"),
+        ("tofu", "FORETELL_DOWNLOAD_TOOLS"),
         ("terraform", "terraform not found"),
         (None, "terraform or tofu not found"),
     ],
@@ -452,7 +452,7 @@ async def test_opentofu_is_downloaded_only_if_the_config_asks_for_it(
     (tmp_path / "tree").mkdir()
     config = {"repository": {"url": "."}, "bin": binary}
     side = make_side(config, checkout=Checkout(str(tmp_path / "tree"), ""))
-    settings = make_settings(cache_dir=tmp_path, download_programs=False)
+    settings = make_settings(cache_dir=tmp_path, download_tools=False)
     async with agent_tools(settings, trusted=True) as tools:
         with pytest.raises((AgentRejected, MachineFailure), match=message):
             await TerraformAgent(tools).plan(

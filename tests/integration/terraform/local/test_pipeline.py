@@ -126,7 +126,7 @@ async def test_the_second_job_reports_the_error_of_the_first(jobs: Jobs) -> None
             await job
 
 
-async def test_no_program_of_the_checkout_runs(jobs: Jobs) -> None:
+async def test_no_tool_of_the_checkout_runs(jobs: Jobs) -> None:
     config = {"repository": {"url": "."}, "bin": "./tofu"}
     with pytest.raises(AgentRejected, match="a pull request can replace"):
         await jobs.plan({}, config, save_terraform=jobs.folder / "plans")

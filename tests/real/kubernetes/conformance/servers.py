@@ -13,7 +13,7 @@ import yaml
 from tests.real.kubernetes.conformance.scenario import KINDS
 from tests.support.argocd.server import ArgoCd, start_argo_cd
 from tests.support.forges.git_server import serve_git
-from tests.support.kubernetes.api_server import GO_ENVIRONMENT, FindProgram, Kubernetes
+from tests.support.kubernetes.api_server import GO_ENVIRONMENT, FindTool, Kubernetes
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 
 
 @contextmanager
-def start_servers(find: FindProgram, folder: Path) -> Iterator[Servers]:
+def start_servers(find: FindTool, folder: Path) -> Iterator[Servers]:
     """Start Argo CD, kustomize-controller and Kubernetes' garbage collector."""
     served = folder / "served"
     served.mkdir()
@@ -65,7 +65,7 @@ def _install_flux_crds(folder: Path, argo_cd: ArgoCd) -> None:
     argo_cd.wait_until(lambda: all(kubernetes.http.get(path).is_success for path in paths))
 
 
-def _start_controllers(find: FindProgram, argo_cd: ArgoCd, folder: Path) -> None:
+def _start_controllers(find: FindTool, argo_cd: ArgoCd, folder: Path) -> None:
     kubeconfig = str(argo_cd.kubernetes.kubeconfig)
     argo_cd.processes.start(
         "kustomize-controller",

@@ -23,7 +23,7 @@ from tests.real.kubernetes.conformance.scenario import NS, URL, Json, Scenario
 from tests.real.kubernetes.conformance.servers import start_servers
 from tests.support.argocd.repository import Repository
 from tests.support.git import Files, run_git
-from tests.support.kubernetes.api_server import FindProgram
+from tests.support.kubernetes.api_server import FindTool
 
 SCENARIOS: Mapping[str, tuple[type[Controller], Scenario]] = {
     f"{prefix}-{name}": (controller, scenario)
@@ -125,7 +125,7 @@ def commit(controller: Controller, files: Files) -> str:
 @pytest.fixture(scope="module")
 def runs(
     request: pytest.FixtureRequest,
-    find_real_program: FindProgram,
+    find_real_tool: FindTool,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Mapping[str, Future[Run]]]:
     """Start the selected scenarios, each in a namespace of its name."""
@@ -135,7 +135,7 @@ def runs(
         for item in request.session.items
         if isinstance(item, pytest.Function) and item.path == request.path
     ]
-    with start_servers(find_real_program, folder) as servers:
+    with start_servers(find_real_tool, folder) as servers:
         pool = ThreadPoolExecutor(CONCURRENCY)
         futures = {}
         for name in selected:
@@ -146,10 +146,10 @@ def runs(
 
 
 @pytest.fixture(scope="module")
-def settings(find_real_program: FindProgram, tmp_path_factory: pytest.TempPathFactory) -> Settings:
+def settings(find_real_tool: FindTool, tmp_path_factory: pytest.TempPathFactory) -> Settings:
     return make_settings(
-        helm=find_real_program("helm4"),
-        kustomize=find_real_program("kustomize"),
+        helm=find_real_tool("helm4"),
+        kustomize=find_real_tool("kustomize"),
         cache_dir=tmp_path_factory.mktemp("cache"),
         validate_objects=False,  # each plan would start an API server of its own
     )

@@ -1,4 +1,4 @@
-"""The config of the agent `helm`, and messages of the program."""
+"""The config of the agent `helm`, and messages of the tool."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The config of the agent `terraform`, the environment of its program, and its plan keys."""
+"""The config of the agent `terraform`, the environment of its tool, and its plan keys."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What a result says about programs, the backend and the state."""
+"""What a result says about tools, the backend and the state."""
 
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.plan import ParsedPlan
@@ -13,7 +13,7 @@ def describe(parsed: ParsedPlan, base: BaseComparison, backend: StateBackend) ->
     return add_stack_facts(make_plan_result(parsed), parsed, run, DEFAULT_RULES)
 
 
-def test_names_the_programs_of_all_modules() -> None:
+def test_names_the_tools_of_all_modules() -> None:
     blocks = [
         {"address": "data.external.a", "type": "external"},
         {"address": "a.moved", "provisioners": [{}]},

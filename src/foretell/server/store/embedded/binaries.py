@@ -35,7 +35,7 @@ def find_bin_dir() -> Path:
         if (bin_dir / "postgres").is_file() and (bin_dir / "initdb").is_file():
             return bin_dir
     raise Unavailable(
-        f"The embedded database needs the programs of the package {WHEEL}, "
+        f"The embedded database needs the executables of the package {WHEEL}, "
         f"and there are none for this platform: {USE_EXTERNAL_DATABASE}."
     )
 

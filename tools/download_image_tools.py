@@ -1,6 +1,6 @@
-"""Download the pinned programs for the container image.
+"""Download the pinned tools for the container image.
 
-Usage: python tools/download_image_programs.py CHANNEL FOLDER
+Usage: python tools/download_image_tools.py CHANNEL FOLDER
 """
 
 import asyncio
@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from foretell.system.conda import Channel
-from foretell.system.programs import (
+from foretell.system.toolchain import (
     ETCD,
     HELM,
     KUBE_APISERVER,

@@ -1,4 +1,4 @@
-"""A missing program is downloaded or reported."""
+"""A missing tool is downloaded or reported."""
 
 import os
 import subprocess
@@ -20,9 +20,9 @@ def empty_machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("empty_machine")
-def test_the_error_for_a_missing_program_names_the_build_command() -> None:
+def test_the_error_for_a_missing_tool_names_the_build_command() -> None:
     with pytest.raises(
-        build.MissingProgram, match=r"clusterctl 1\.14\.2 is not built: make real-programs"
+        build.MissingTool, match=r"clusterctl 1\.14\.2 is not built: make real-tools"
     ):
         build.find("clusterctl")
 
@@ -41,15 +41,15 @@ def test_if_go_cannot_be_downloaded_the_build_fails_only_in_ci(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], ci: str, exit_code: int
 ) -> None:
     monkeypatch.setenv("CI", ci)
-    monkeypatch.setenv("FORETELL_PROGRAM_CHANNEL", "not a channel")
+    monkeypatch.setenv("FORETELL_TOOL_CHANNEL", "not a channel")
     assert build.main() == exit_code
     assert "clusterctl: skipped, Go is not installed" in capsys.readouterr().out
 
 
-def test_only_programs_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) -> None:
+def test_only_tools_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) -> None:
     required = build.list_required()
     assert {"git", "postgres", "helm3", "helm4"} <= set(required)
-    (tmp_path / "test_a.py").write_text('real_program("git")')
+    (tmp_path / "test_a.py").write_text('real_tool("git")')
     monkeypatch.setattr(build, "TESTS_FOLDER", tmp_path)
     assert build.list_required() == ["git"]
 
@@ -58,7 +58,7 @@ def test_only_programs_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) 
 def test_a_missing_tool_is_installed_on_request(
     tmp_path: Path, options: list[str], outcome: str
 ) -> None:
-    test = "tests/real/test_programs.py::test_kubectl_prints_its_version_as_json"
+    test = "tests/real/test_tools.py::test_kubectl_prints_its_version_as_json"
     output = subprocess.check_output(
         [sys.executable, "-m", "pytest", "-q", f"--basetemp={tmp_path / 'inner'}", *options, test],
         cwd=ROOT,

@@ -1,4 +1,4 @@
-"""The programs have the expected versions and features."""
+"""The tools have the expected versions and features."""
 
 import json
 import re
@@ -10,33 +10,33 @@ import psycopg
 import pytest
 import yaml
 
-from tests.support.tools.build import PROGRAMS, PROGRAMS_FOLDER, FromGo, read_version
+from tests.support.tools.build import TOOLS, TOOLS_FOLDER, FromGo, read_version
 
-RealProgram = Callable[[str], Path]
+RealTool = Callable[[str], Path]
 PINNED = ["helm3", "helm4", "kubectl", "kustomize", "kube-apiserver", "argocd"]
 
 
 @pytest.mark.parametrize("name", PINNED)
-def test_pinned_programs_have_the_version_in_their_folders_name(
-    real_program: RealProgram, name: str
+def test_pinned_tools_have_the_version_in_their_folders_name(
+    real_tool: RealTool, name: str
 ) -> None:
-    real_program(name)
-    assert f"v{PROGRAMS[name].version}" in read_version(name)
+    real_tool(name)
+    assert f"v{TOOLS[name].version}" in read_version(name)
 
 
-@pytest.mark.parametrize("name", [n for n, p in PROGRAMS.items() if isinstance(p.recipe, FromGo)])
-def test_program_versions_match_their_go_modules(name: str) -> None:
-    recipe = PROGRAMS[name].recipe
+@pytest.mark.parametrize("name", [n for n, p in TOOLS.items() if isinstance(p.recipe, FromGo)])
+def test_tool_versions_match_their_go_modules(name: str) -> None:
+    recipe = TOOLS[name].recipe
     assert isinstance(recipe, FromGo)
     required = re.findall(
         r"^(?:\t|require )(\S+) v(\S+)",
-        (PROGRAMS_FOLDER / recipe.folder / "go.mod").read_text(),
+        (TOOLS_FOLDER / recipe.folder / "go.mod").read_text(),
         re.MULTILINE,
     )
     versions = [
         version for module, version in required if f"{recipe.package}/".startswith(f"{module}/")
     ]
-    assert versions == [PROGRAMS[name].version]
+    assert versions == [TOOLS[name].version]
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def chart(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("name", ["helm3", "helm4"])
 def test_helm_renders_with_a_release_name_apis_and_values(
-    real_program: RealProgram, chart: Path, name: str
+    real_tool: RealTool, chart: Path, name: str
 ) -> None:
     options = [
         "--namespace",
@@ -73,7 +73,7 @@ def test_helm_renders_with_a_release_name_apis_and_values(
         "acme.test/v1/Watch",
     ]
     rendered = subprocess.run(
-        [real_program(name), "template", "blue", chart, *options, "--values", "-"],
+        [real_tool(name), "template", "blue", chart, *options, "--values", "-"],
         input="replicas: 3\n",
         capture_output=True,
         text=True,
@@ -96,11 +96,11 @@ def test_helm_renders_with_a_release_name_apis_and_values(
 
 @pytest.mark.parametrize("name", ["helm3", "helm4"])
 def test_helm_reports_errors_on_stderr_and_with_its_exit_code(
-    real_program: RealProgram, chart: Path, name: str
+    real_tool: RealTool, chart: Path, name: str
 ) -> None:
     (chart / "templates" / "web.yaml").write_text("{{ .Values.absent.key }}\n")
     rendered = subprocess.run(
-        [real_program(name), "template", "blue", chart],
+        [real_tool(name), "template", "blue", chart],
         capture_output=True,
         text=True,
         env={"HOME": str(chart)},
@@ -110,17 +110,17 @@ def test_helm_reports_errors_on_stderr_and_with_its_exit_code(
     assert "templates/web.yaml:1" in rendered.stderr
 
 
-def test_kubectl_prints_its_version_as_json(real_program: RealProgram) -> None:
+def test_kubectl_prints_its_version_as_json(real_tool: RealTool) -> None:
     process = subprocess.run(
-        [real_program("kubectl"), "version", "--client", "--output", "json"],
+        [real_tool("kubectl"), "version", "--client", "--output", "json"],
         capture_output=True,
         check=True,
     )
     assert json.loads(process.stdout)["clientVersion"]["gitVersion"].startswith("v1.34.")
 
 
-def test_git_prints_a_file_at_a_revision(real_program: RealProgram, tmp_path: Path) -> None:
-    git = real_program("git")
+def test_git_prints_a_file_at_a_revision(real_tool: RealTool, tmp_path: Path) -> None:
+    git = real_tool("git")
 
     def run(*arguments: str) -> str:
         author = ["-c", "user.name=Test", "-c", "user.email=test@example.invalid"]
@@ -137,9 +137,9 @@ def test_git_prints_a_file_at_a_revision(real_program: RealProgram, tmp_path: Pa
 
 
 def test_postgres_is_recent_enough_and_requires_a_password(
-    real_program: RealProgram, server_postgres: str
+    real_tool: RealTool, server_postgres: str
 ) -> None:
-    real_program("postgres")
+    real_tool("postgres")
     with psycopg.connect(server_postgres) as connection:
         assert connection.info.server_version >= 15_00_00
         assert connection.execute("SELECT current_user").fetchone() == ("foretell",)

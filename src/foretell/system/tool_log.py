@@ -1,4 +1,4 @@
-"""Tell why a plan is slow: what it's working on, and in the debug log each program that has run."""
+"""Tell why a plan is slow: what it's working on, and in the debug log each tool that has run."""
 
 import logging
 import os
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-LOGGER: Final = logging.getLogger("foretell.programs")
+LOGGER: Final = logging.getLogger("foretell.tools")
 """`configure_logging` forwards it to structlog, which a Job's runner doesn't have."""
 _REASONS: Final = ContextVar[tuple[str, ...]]("reasons", default=())
 _SUBJECTS: Final = ContextVar[tuple[str, ...]]("subjects", default=())
@@ -17,8 +17,8 @@ _SUBCOMMAND: Final = re.compile(r"[a-z][a-z-]{1,20}")
 
 
 @contextmanager
-def explain_programs(reason: str) -> Iterator[None]:
-    """Give the programs that this block starts a reason, after those of the blocks around it.
+def explain_tools(reason: str) -> Iterator[None]:
+    """Give the tools that this block starts a reason, after those of the blocks around it.
 
     A reason is logged as it is, so it must not have a value from a manifest, other than a name.
     """
@@ -31,7 +31,7 @@ def explain_programs(reason: str) -> Iterator[None]:
 
 @contextmanager
 def report_activity(subject: str) -> Iterator[None]:
-    """Say what this block works on, such as a target, and inside of that a source or a program.
+    """Say what this block works on, such as a target, and inside of that a source or a tool.
 
     A subject is printed as it is, like a reason.
     """
@@ -52,13 +52,13 @@ def describe_activity() -> str:
 
 
 def describe_command(argv: Sequence[str]) -> str:
-    """Return a program with its command, such as `helm template`. Other arguments may be secret."""
-    program = os.path.basename(argv[0])
+    """Return a tool with its command, such as `helm template`. Other arguments may be secret."""
+    tool = os.path.basename(argv[0])
     first_word = next((word for word in argv[1:] if not word.startswith(("-", "/"))), "")
-    return f"{program} {first_word}" if _SUBCOMMAND.fullmatch(first_word) else program
+    return f"{tool} {first_word}" if _SUBCOMMAND.fullmatch(first_word) else tool
 
 
-def log_program(name: str, seconds: float) -> None:
-    """Log a program that has ended."""
-    fields = {"program": name, "seconds": round(seconds, 2), "reason": ": ".join(_REASONS.get())}
-    LOGGER.debug("program.ran", extra={"fields": fields})
+def log_tool(name: str, seconds: float) -> None:
+    """Log a tool that has ended."""
+    fields = {"tool": name, "seconds": round(seconds, 2), "reason": ": ".join(_REASONS.get())}
+    LOGGER.debug("tool.ran", extra={"fields": fields})

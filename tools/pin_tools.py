@@ -1,8 +1,8 @@
-"""Pin the archives of the versions in files such as `system/programs.json`, for all platforms.
+"""Pin the archives of the versions in files such as `system/tools.json`, for all platforms.
 
-Usage: python tools/pin_programs.py FILE...
+Usage: python tools/pin_tools.py FILE...
 
-To update a program, change its `version` in the file, and run `make pin-programs`. Archives of
+To update a tool, change its `version` in the file, and run `make pin-tools`. Archives of
 envtest are kept: take their URLs and checksums from `envtest-releases.yaml` in controller-tools.
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from foretell.system.conda import Channel
-from foretell.system.programs import PLATFORMS, Pin, read_pins
+from foretell.system.toolchain import PLATFORMS, Pin, read_pins
 
 CHANNEL = Channel("conda-forge")
 

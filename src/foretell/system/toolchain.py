@@ -1,7 +1,7 @@
-"""Find a third-party program: the setting, then PATH, then a pinned download.
+"""Find a third-party tool: the setting, then PATH, then a pinned download.
 
 Downloads come from the channel conda-forge, and some API servers from the releases of
-controller-tools. `programs.json` pins each version. Where it has a checksum, neither the channel
+controller-tools. `tools.json` pins each version. Where it has a checksum, neither the channel
 nor a mirror has to be trusted. See ADR 22.
 """
 
@@ -20,17 +20,17 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from foretell.errors import ProgramUnusable, Unavailable
+from foretell.errors import ToolUnusable, Unavailable
 from foretell.system.process import Limits, ProcessError, run, search_path
-from foretell.system.program_log import report_activity
 from foretell.system.quiet import IS_QUIET, get_log
 from foretell.system.scratch import make_staging_dir
+from foretell.system.tool_log import report_activity
 
 if TYPE_CHECKING:
     from foretell.system.conda import Channel
     from foretell.system.settings import Settings
 
-PINS_FILE: Final = Path(__file__).with_suffix(".json")
+PINS_FILE: Final = Path(__file__).with_name("tools.json")
 PLATFORMS: Final = {
     "Linux x86_64": "linux-64",
     "Linux aarch64": "linux-aarch64",
@@ -49,7 +49,7 @@ _SHIM_LIMITS: Final = Limits(timedelta(seconds=30), 1024**3, 65_536, network=Tru
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class ExternalTool:
     """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't.
 
     `folder_variable` is an environment variable with a folder that is searched before PATH.
@@ -61,18 +61,18 @@ class Program:
     folder_variable: str = ""
 
 
-HELM: Final = Program("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
-HELMFILE: Final = Program(
+HELM: Final = ExternalTool("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
+HELMFILE: Final = ExternalTool(
     "helmfile", "Install helmfile 1.5 or newer on PATH, or set FORETELL_HELMFILE"
 )
-KUSTOMIZE: Final = Program(
+KUSTOMIZE: Final = ExternalTool(
     "kustomize", "Install kustomize 5 or kubectl on PATH, or set FORETELL_KUSTOMIZE", ("kubectl",)
 )
-OPA: Final = Program("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
-TOFU: Final = Program("tofu", "Install OpenTofu on PATH")
-TERRAGRUNT: Final = Program("terragrunt", "Install terragrunt 1.0 or newer on PATH")
+OPA: Final = ExternalTool("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
+TOFU: Final = ExternalTool("tofu", "Install OpenTofu on PATH")
+TERRAGRUNT: Final = ExternalTool("terragrunt", "Install terragrunt 1.0 or newer on PATH")
 KUBE_APISERVER, ETCD = (
-    Program(name, "Install it on PATH, or set KUBEBUILDER_ASSETS", (), "KUBEBUILDER_ASSETS")
+    ExternalTool(name, "Install it on PATH, or set KUBEBUILDER_ASSETS", (), "KUBEBUILDER_ASSETS")
     for name in ("kube-apiserver", "etcd")
 )
 
@@ -128,12 +128,12 @@ class Pin:
 
 
 def read_pins(file: Path = PINS_FILE) -> dict[str, Pin]:
-    """Return the pinned packages by program."""
+    """Return the pinned packages by tool."""
     return msgspec.json.decode(file.read_bytes(), type=dict[str, Pin])
 
 
-class Programs:
-    """Finds programs, and downloads each at most once.
+class Toolchain:
+    """Finds tools, and downloads each at most once.
 
     A download is announced on standard error, or in the log if `on_server` is set.
     """
@@ -150,25 +150,25 @@ class Programs:
         }
         self._lock = asyncio.Lock()
         self._shims: dict[Path, Path] = {}
-        self._failures: dict[Program, tuple[float, str]] = {}
+        self._failures: dict[ExternalTool, tuple[float, str]] = {}
 
-    async def find(self, program: Program, variant: str = "") -> Path:
-        """Return the executable. Raises ProgramUnusable if it's missing and can't be downloaded.
+    async def find(self, tool: ExternalTool, variant: str = "") -> Path:
+        """Return the executable. Raises ToolUnusable if it's missing and can't be downloaded.
 
         `variant` is the version to download if it's pinned too, such as `1.32`.
         """
-        if configured := self._paths.get(program):
+        if configured := self._paths.get(tool):
             return configured
-        folder = os.environ.get(program.folder_variable)
-        if folder and (installed := search_path(os.path.join(folder, program.name))):
+        folder = os.environ.get(tool.folder_variable)
+        if folder and (installed := search_path(os.path.join(folder, tool.name))):
             return installed
-        for name in (program.name, *program.alternatives):
+        for name in (tool.name, *tool.alternatives):
             if installed := search_path(name):
                 return await self._follow_shim(installed)
-        return await self.find_pinned(program, variant)
+        return await self.find_pinned(tool, variant)
 
     async def _follow_shim(self, path: Path) -> Path:
-        """Return the program behind a shim of mise or asdf, which needs the user's environment.
+        """Return the tool behind a shim of mise or asdf, which needs the user's environment.
 
         It's asked in the home folder, because a checkout could name any file as a version.
         """
@@ -178,52 +178,50 @@ class Programs:
                 with suppress(ProcessError):
                     argv = [manager, "which", path.name]
                     answer = await run(argv, limits=_SHIM_LIMITS, cwd=Path.home(), env=os.environ)
-                    if program := search_path(os.fsdecode(answer.stdout).strip()):
-                        found = program
+                    if tool := search_path(os.fsdecode(answer.stdout).strip()):
+                        found = tool
                         break
             self._shims[path] = found
         return self._shims.get(path, path)
 
-    async def find_pinned(self, program: Program, variant: str = "") -> Path:
-        """Return the pinned version from the cache, or download it. Raises ProgramUnusable."""
+    async def find_pinned(self, tool: ExternalTool, variant: str = "") -> Path:
+        """Return the pinned version from the cache, or download it. Raises ToolUnusable."""
         pins = read_pins(self._pins_file)
-        pin = pins.get(f"{program.name}-{variant}") or pins[program.name]
-        path = (
-            self._settings.cache_dir / "programs" / f"{program.name}-{pin.version}" / program.name
-        )
+        pin = pins.get(f"{tool.name}-{variant}") or pins[tool.name]
+        path = self._settings.cache_dir / "programs" / f"{tool.name}-{pin.version}" / tool.name
         if not path.exists():
             async with self._lock:
                 if not path.exists():
-                    await self._download(program, pin, path)
+                    await self._download(tool, pin, path)
         return path
 
     @cached_property
     def _channel(self) -> "Channel":
         from foretell.system.conda import Channel  # slow to import
 
-        return Channel(self._settings.program_channel)
+        return Channel(self._settings.tool_channel)
 
-    async def _download(self, program: Program, pin: Pin, path: Path) -> None:
+    async def _download(self, tool: ExternalTool, pin: Pin, path: Path) -> None:
         from foretell.system.conda import read_host  # slow to import
 
-        if not self._settings.download_programs:
-            raise _make_missing_error(program, "FORETELL_DOWNLOAD_PROGRAMS is false")
-        retry_at, reason = self._failures.get(program, (0.0, ""))
+        if not self._settings.download_tools:
+            raise _make_missing_error(tool, "FORETELL_DOWNLOAD_TOOLS is false")
+        retry_at, reason = self._failures.get(tool, (0.0, ""))
         if monotonic() < retry_at:
-            raise _make_missing_error(program, reason)
+            raise _make_missing_error(tool, reason)
         try:
             archive = await pin.find_archive(self._channel)
             version = pin.version if archive.is_in_channel else f"in {Path(archive.file).name}"
-            name, host = program.name, read_host(archive.locate(self._channel))
+            name, host = tool.name, read_host(archive.locate(self._channel))
             line = f"Downloading {name} {version} from {host}"
-            self._announce(line, "program.downloading", program=name, version=version, host=host)
+            self._announce(line, "tool.downloading", tool=name, version=version, host=host)
             with report_activity(f"downloading {name}"):
                 size = await download_executable(self._channel, archive, path)
             line = f"Downloaded {size / 1e6:.1f} MB to {path}"
-            self._announce(line, "program.downloaded", program=name, bytes=size)
+            self._announce(line, "tool.downloaded", tool=name, bytes=size)
         except Unavailable as error:
-            self._failures[program] = (monotonic() + _RETRY_SECONDS, error.message)
-            raise _make_missing_error(program, error.message) from error
+            self._failures[tool] = (monotonic() + _RETRY_SECONDS, error.message)
+            raise _make_missing_error(tool, error.message) from error
 
     def _announce(self, line: str, event: str, **fields: object) -> None:
         if self._on_server or IS_QUIET.get():
@@ -232,9 +230,9 @@ class Programs:
             print(line, file=sys.stderr)
 
 
-def _make_missing_error(program: Program, reason: str) -> ProgramUnusable:
-    return ProgramUnusable(
-        f"{program.name} not found, and it can't be downloaded: {reason}. {program.advice}"
+def _make_missing_error(tool: ExternalTool, reason: str) -> ToolUnusable:
+    return ToolUnusable(
+        f"{tool.name} not found, and it can't be downloaded: {reason}. {tool.advice}"
     )
 
 

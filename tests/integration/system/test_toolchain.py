@@ -1,4 +1,4 @@
-"""Programs are found by setting, then on PATH, and are otherwise downloaded from a mirror."""
+"""Tools are found by setting, then on PATH, and are otherwise downloaded from a mirror."""
 
 import asyncio
 import base64
@@ -18,9 +18,10 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.errors import ProgramUnusable, Unavailable
+from foretell.errors import ToolUnusable, Unavailable
 from foretell.system.conda import Channel
-from foretell.system.programs import (
+from foretell.system.settings import Settings
+from foretell.system.toolchain import (
     ETCD,
     HELM,
     HELMFILE,
@@ -32,10 +33,9 @@ from foretell.system.programs import (
     TOFU,
     PackageFile,
     Pin,
-    Programs,
+    Toolchain,
     read_pins,
 )
-from foretell.system.settings import Settings
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -85,16 +85,16 @@ class Mirror:
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         writer.close()
 
-    def make_programs(
+    def make_tools(
         self, *, on_server: bool = False, pin: tuple[str, ...] = (FILE, SHA256), **values: Any
-    ) -> Programs:
+    ) -> Toolchain:
         archives = tuple(PackageFile(name, *pin) for name in PLATFORMS.values() if pin)
         pins_file = self.folder / "pins.json"
         pins_file.write_bytes(
             msgspec.json.encode({"kustomize": Pin("kustomize", "1.2.3", archives)})
         )
-        settings = Settings(cache_dir=self.folder / "cache", program_channel=self.url, **values)
-        return Programs(settings, on_server=on_server, pins_file=pins_file)
+        settings = Settings(cache_dir=self.folder / "cache", tool_channel=self.url, **values)
+        return Toolchain(settings, on_server=on_server, pins_file=pins_file)
 
     def list_cached_files(self) -> list[Path]:
         return [path for path in (self.folder / "cache").rglob("*") if path.is_file()]
@@ -112,30 +112,30 @@ async def mirror(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 async def test_the_setting_comes_first_and_then_path(mirror: Mirror, tmp_path: Path) -> None:
     kubectl = write_executable(tmp_path / "bin" / "kubectl")
-    assert await mirror.make_programs().find(KUSTOMIZE) == kubectl
+    assert await mirror.make_tools().find(KUSTOMIZE) == kubectl
     kustomize = write_executable(tmp_path / "bin" / "kustomize")
-    assert await mirror.make_programs().find(KUSTOMIZE) == kustomize
-    assert await mirror.make_programs(kustomize="/opt/own").find(KUSTOMIZE) == Path("/opt/own")
+    assert await mirror.make_tools().find(KUSTOMIZE) == kustomize
+    assert await mirror.make_tools(kustomize="/opt/own").find(KUSTOMIZE) == Path("/opt/own")
     assert mirror.requests == []
 
 
 @pytest.mark.parametrize("entry", [".", "", "bin/.."])
-async def test_a_program_in_the_working_directory_is_not_used(
+async def test_a_tool_in_the_working_directory_is_not_used(
     mirror: Mirror, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, entry: str
 ) -> None:
     write_executable(tmp_path / "kustomize")
     (tmp_path / "bin").mkdir()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", f"{entry}:/nonexistent")
-    assert (await mirror.make_programs().find(KUSTOMIZE)).read_bytes() == b"pinned"
+    assert (await mirror.make_tools().find(KUSTOMIZE)).read_bytes() == b"pinned"
 
 
-async def test_a_missing_program_is_downloaded_once(
+async def test_a_missing_tool_is_downloaded_once(
     mirror: Mirror, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    programs = mirror.make_programs()
-    (path,) = set(await asyncio.gather(*(programs.find(KUSTOMIZE) for _ in range(5))))
-    assert await mirror.make_programs().find(KUSTOMIZE) == path
+    toolchain = mirror.make_tools()
+    (path,) = set(await asyncio.gather(*(toolchain.find(KUSTOMIZE) for _ in range(5))))
+    assert await mirror.make_tools().find(KUSTOMIZE) == path
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"pinned", 0o755)
     assert mirror.list_cached_files() == [path]
     assert [request.rpartition("/")[2] for request in mirror.requests] == [FILE]
@@ -145,13 +145,12 @@ async def test_a_missing_program_is_downloaded_once(
 
 
 async def test_workers_can_download_at_the_same_time_and_log_it(mirror: Mirror) -> None:
-    workers = [mirror.make_programs(on_server=True) for _ in range(3)]
+    workers = [mirror.make_tools(on_server=True) for _ in range(3)]
     with capture_logs() as logs:
         (path,) = set(await asyncio.gather(*(worker.find(KUSTOMIZE) for worker in workers)))
     assert path.read_bytes() == b"pinned"
     assert (
-        sorted(log["event"] for log in logs)
-        == ["program.downloaded"] * 3 + ["program.downloading"] * 3
+        sorted(log["event"] for log in logs) == ["tool.downloaded"] * 3 + ["tool.downloading"] * 3
     )
 
 
@@ -164,10 +163,10 @@ async def test_a_failed_download_leaves_nothing_and_is_not_repeated(
     mirror: Mirror, package: bytes, reason: str
 ) -> None:
     mirror.package = package
-    programs = mirror.make_programs()
+    toolchain = mirror.make_tools()
     for _ in range(2):
-        with pytest.raises(ProgramUnusable, match=f"{reason}.*Install kustomize") as raised:
-            await programs.find(KUSTOMIZE)
+        with pytest.raises(ToolUnusable, match=f"{reason}.*Install kustomize") as raised:
+            await toolchain.find(KUSTOMIZE)
         assert CANARY not in raised.value.message
     assert len(mirror.requests) == 1
     assert mirror.list_cached_files() == []
@@ -179,12 +178,12 @@ async def test_without_a_checksum_the_index_provides_one(mirror: Mirror, content
     record |= {"sha256": SHA256, "depends": ["__osx >=11"]}
     other = {**record, "build": "1", "build_number": 1, "depends": ["openssl"]}
     mirror.index = msgspec.json.encode({"packages": {FILE: record, f"other-{FILE}": other}})
-    mirror.package, programs = make_package(content), mirror.make_programs(pin=())
+    mirror.package, toolchain = make_package(content), mirror.make_tools(pin=())
     if content == b"pinned":
-        assert (await programs.find(KUSTOMIZE)).read_bytes() == content
+        assert (await toolchain.find(KUSTOMIZE)).read_bytes() == content
     else:
-        with pytest.raises(ProgramUnusable, match="has the SHA-256"):
-            await programs.find(KUSTOMIZE)
+        with pytest.raises(ToolUnusable, match="has the SHA-256"):
+            await toolchain.find(KUSTOMIZE)
 
 
 async def test_a_conda_package_is_found_in_a_compressed_index(mirror: Mirror) -> None:
@@ -197,7 +196,7 @@ async def test_a_conda_package_is_found_in_a_compressed_index(mirror: Mirror) ->
     checksum = hashlib.sha256(mirror.package).hexdigest()
     record = {"name": "kustomize", "version": "1.2.3", "sha256": checksum}
     mirror.index = zstd.compress(msgspec.json.encode({"packages.conda": {FILE: record}}))
-    assert (await mirror.make_programs(pin=()).find(KUSTOMIZE)).read_bytes() == b"pinned"
+    assert (await mirror.make_tools(pin=()).find(KUSTOMIZE)).read_bytes() == b"pinned"
     credentials = base64.b64encode(f"user:{CANARY}".encode()).decode()
     assert [f"Basic {credentials}" in head for head in mirror.heads] == [True, True]
 
@@ -215,10 +214,10 @@ async def test_only_a_valid_index_is_remembered(mirror: Mirror) -> None:
 
 
 @pytest.mark.parametrize("package", [make_package(b"pinned", "lib"), b"PK", b"text"])
-async def test_a_package_without_the_program_is_an_error(mirror: Mirror, package: bytes) -> None:
+async def test_a_package_without_the_tool_is_an_error(mirror: Mirror, package: bytes) -> None:
     mirror.package, pin = package, (FILE, hashlib.sha256(package).hexdigest())
-    with pytest.raises(ProgramUnusable, match=r"the package (has no file|is invalid)"):
-        await mirror.make_programs(pin=pin).find(KUSTOMIZE)
+    with pytest.raises(ToolUnusable, match=r"the package (has no file|is invalid)"):
+        await mirror.make_tools(pin=pin).find(KUSTOMIZE)
     assert mirror.list_cached_files() == []
 
 
@@ -229,32 +228,32 @@ async def test_the_error_for_a_wrong_mirror_has_no_token(
     mirror: Mirror, scheme: str, reason: str
 ) -> None:
     mirror.url = f"{scheme}user:{CANARY}@127.0.0.1:1/my%20feed/{CANARY}"
-    with pytest.raises(ProgramUnusable, match=reason) as raised:
-        await mirror.make_programs().find(KUSTOMIZE)
+    with pytest.raises(ToolUnusable, match=reason) as raised:
+        await mirror.make_tools().find(KUSTOMIZE)
     assert CANARY not in raised.value.message
 
 
 async def test_an_archive_of_envtest_is_unpacked(mirror: Mirror) -> None:
     mirror.package = make_package(b"pinned", "controller-tools/envtest")
     pin = f"{mirror.url}/{FILE}", hashlib.sha512(mirror.package).hexdigest()
-    assert (await mirror.make_programs(pin=pin).find(KUSTOMIZE)).read_bytes() == b"pinned"
+    assert (await mirror.make_tools(pin=pin).find(KUSTOMIZE)).read_bytes() == b"pinned"
 
 
 async def test_a_shim_is_followed(
     mirror: Mirror, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write_executable(tmp_path / "shims" / "kustomize")
-    program = write_executable(tmp_path / "installs" / "kustomize")
+    tool = write_executable(tmp_path / "installs" / "kustomize")
     script = '#!/bin/sh\n[ "$1" = which ] && echo "$VERSIONS/$2"'
     write_executable(tmp_path / "bin" / "asdf").write_text(script)
     monkeypatch.setenv("PATH", f"{tmp_path}/shims:{tmp_path}/bin")
-    monkeypatch.setenv("VERSIONS", str(program.parent))
-    assert await mirror.make_programs().find(KUSTOMIZE) == program
+    monkeypatch.setenv("VERSIONS", str(tool.parent))
+    assert await mirror.make_tools().find(KUSTOMIZE) == tool
 
 
 async def test_downloads_can_be_forbidden(mirror: Mirror) -> None:
-    with pytest.raises(ProgramUnusable, match=r"FORETELL_DOWNLOAD_PROGRAMS.*Install kustomize"):
-        await mirror.make_programs(download_programs=False).find(KUSTOMIZE)
+    with pytest.raises(ToolUnusable, match=r"FORETELL_DOWNLOAD_TOOLS.*Install kustomize"):
+        await mirror.make_tools(download_tools=False).find(KUSTOMIZE)
     assert mirror.requests == []
 
 
@@ -262,15 +261,15 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
     mirror: Mirror, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(platform, "machine", lambda: "riscv64")
-    with pytest.raises(ProgramUnusable, match=r"exists for \w+ riscv64. Install kustomize"):
-        await mirror.make_programs().find(KUSTOMIZE)
+    with pytest.raises(ToolUnusable, match=r"exists for \w+ riscv64. Install kustomize"):
+        await mirror.make_tools().find(KUSTOMIZE)
     assert mirror.requests == []
 
 
 def test_the_pinned_archives_have_the_pinned_versions() -> None:
     pins = read_pins()
-    programs = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, OPA, TERRAGRUNT, TOFU)
-    assert {name.partition("-1.")[0] for name in pins} == {program.name for program in programs}
+    toolchain = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, OPA, TERRAGRUNT, TOFU)
+    assert {name.partition("-1.")[0] for name in pins} == {tool.name for tool in toolchain}
     for pin in pins.values():
         assert pin.archives
         files = (archive.file for archive in pin.archives if archive.is_in_channel)
@@ -286,5 +285,5 @@ async def test_a_pinned_variant_comes_before_the_default(
     path = tmp_path / "programs" / f"kube-apiserver-{version}" / "kube-apiserver"
     path.parent.mkdir(parents=True)
     path.touch()
-    programs = Programs(Settings(cache_dir=tmp_path, download_programs=False))
-    assert await programs.find_pinned(KUBE_APISERVER, variant) == path
+    toolchain = Toolchain(Settings(cache_dir=tmp_path, download_tools=False))
+    assert await toolchain.find_pinned(KUBE_APISERVER, variant) == path
