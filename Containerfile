@@ -43,7 +43,7 @@ COPY tools/download_image_tools.py ./
 RUN PYTHONPATH=src /opt/foretell/bin/python download_image_tools.py "$TOOL_CHANNEL" /programs \
     && strip /programs/kustomize
 
-# `--build-context tools=FOLDER` replaces this stage.
+# `--build-context tools=DIRECTORY` replaces this stage.
 FROM scratch AS tools
 COPY --from=download /programs /
 

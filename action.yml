@@ -8,13 +8,13 @@ inputs:
     description: plan, apply or drift. By default, a pull request or a merge group is planned, a push or a comment applies, and a schedule detects drift. On the default branch, plan only fills the cache.
     default: ""
   file:
-    description: The inventory, a file or a folder. By default, foretell.yaml if it exists.
+    description: The inventory, a file or a directory. By default, foretell.yaml if it exists.
     default: ""
   deployment:
     description: The slug of one deployment. By default, all are planned, and share the check `foretell / plan`.
     default: ""
   working-directory:
-    description: The folder of the checkout.
+    description: The directory of the checkout.
     default: .
   token:
     description: A token that can write to pull requests, checks and issues.
@@ -23,10 +23,10 @@ inputs:
     description: If true, an apply runs Terraform's provisioners.
     default: "false"
   save-terraform:
-    description: A folder. Only run Terraform, and save its plans there for a later job.
+    description: A directory. Only run Terraform, and save its plans there for a later job.
     default: ""
   load-terraform:
-    description: A folder with the plans of an earlier job. Terraform doesn't run in this one.
+    description: A directory with the plans of an earlier job. Terraform doesn't run in this one.
     default: ""
   cache:
     description: If false, the action neither restores nor saves its cache.
@@ -121,7 +121,7 @@ runs:
         MODE: ${{ steps.job.outputs.cache }}
         COMMAND: ${{ steps.job.outputs.command }}
         MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
-        FOLDER: ${{ inputs.working-directory }}
+        DIRECTORY: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
@@ -194,7 +194,7 @@ runs:
         COMMAND: ${{ steps.job.outputs.command }}
         CACHE_KEY: ${{ steps.cache.outputs.key || steps.cache.outputs.prefix }}
         ALLOW_PROVISIONERS: ${{ inputs.allow-provisioners }}
-        FOLDER: ${{ inputs.working-directory }}
+        DIRECTORY: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
@@ -205,8 +205,8 @@ runs:
         resume=$(head -c 32 /dev/urandom | git hash-object --stdin)
         echo "::stop-commands::$resume"
         trap 'echo "::$resume::"' EXIT
-        # Unlike `working-directory`, this keeps the folder's name if it has become a link.
-        cd -- "$FOLDER"
+        # Unlike `working-directory`, this keeps the directory's name if it has become a link.
+        cd -- "$DIRECTORY"
         foretell=$RUNNER_TEMP/foretell/bin/foretell
         if [ -n "$CACHE_KEY" ]; then
           export FORETELL_CACHE_DIR=${FORETELL_CACHE_DIR:-$RUNNER_TEMP/foretell-downloads}

@@ -88,7 +88,7 @@ class Fleet:
 
 
 @contextmanager
-def make_flux_fleet(folder: Path, app_count: int) -> Iterator[Fleet]:
+def make_flux_fleet(directory: Path, app_count: int) -> Iterator[Fleet]:
     """Yield three clusters with a Kustomization and a HelmRelease per app, and serve the charts.
 
     As in public repositories, the apps share a namespace and a large library chart with a schema.
@@ -96,16 +96,16 @@ def make_flux_fleet(folder: Path, app_count: int) -> Iterator[Fleet]:
     of apps, however many there are.
     """
     apps = [f"app{number}" for number in range(app_count)]
-    with _serve_charts(folder / "charts") as chart_url:
+    with _serve_charts(directory / "charts") as chart_url:
         files = _make_clusters([*apps, "operator"], chart_url)
         files["bootstrap/helmfile.yaml.gotmpl"] = _HELMFILE.replace("URL", chart_url)
         commands = [["kustomize", "build", path] for path in ("clusters/east", "apps", "sources")]
         charts = {app: "web" if number % 10 else "store" for number, app in enumerate(apps)}
         for number, (app, chart) in enumerate((charts | {"operator": "operator"}).items()):
             files |= _make_app(app, chart, has_backup=number < APPS_WITH_BACKUP)
-            values = folder / f"{app}.json"
+            values = directory / f"{app}.json"
             values.write_text(json.dumps(_make_values(app)))
-            archive = folder / f"charts/{chart}-{_VERSIONS[0]}.tgz"
+            archive = directory / f"charts/{chart}-{_VERSIONS[0]}.tgz"
             commands.append(["kustomize", "build", f"apps/{app}/release"])
             commands.append(["helm", "template", app, str(archive), f"--values={values}"])
         upgraded = apps[:UPGRADED_APPS]
@@ -118,16 +118,16 @@ def make_flux_fleet(folder: Path, app_count: int) -> Iterator[Fleet]:
             "removal": [("apps/kustomization.yaml", "- app1/flux.yaml\n", "")],
             "upgrades": [(f"apps/{app}/release/release.yaml", *_VERSIONS) for app in upgraded],
         }
-        _commit(folder / "repository", files, branches)
+        _commit(directory / "repository", files, branches)
         counts = (0, 1, len(apps[:APPS_WITH_BACKUP]), 1, 1, 1, len(upgraded))
         changed_targets = {
             branch: count * len(CLUSTERS) for branch, count in zip(branches, counts, strict=True)
         }
         changed_targets["operator"] += 1  # the helmfile
-        yield Fleet(folder / "repository", commands, changed_targets)
+        yield Fleet(directory / "repository", commands, changed_targets)
 
 
-def make_overlays(folder: Path) -> Fleet:
+def make_overlays(directory: Path) -> Fleet:
     """Return 20 deployments with 10 Kustomize overlays each. The branch changes one overlay."""
     apps, sites = [f"app{number}" for number in range(20)], [f"site{n}" for n in range(10)]
     files = {}
@@ -147,9 +147,11 @@ def make_overlays(folder: Path) -> Fleet:
         {"name": app, "jobAgentConfig": {"path": f"{app}/{{{{ resource.name }}}}"}} for app in apps
     ]
     files["foretell.yaml"] = _make_inventory([{"type": "kustomize"}], sites, deployments)
-    _commit(folder, files, {"one-app": [("app1/site1/kustomization.yaml", "count: 2", "count: 3")]})
+    _commit(
+        directory, files, {"one-app": [("app1/site1/kustomization.yaml", "count: 2", "count: 3")]}
+    )
     commands = [["kustomize", "build", f"{app}/{site}"] for app in apps for site in sites]
-    return Fleet(folder, commands, {"one-app": 1})
+    return Fleet(directory, commands, {"one-app": 1})
 
 
 def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
@@ -318,7 +320,7 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 
 
 @contextmanager
-def _serve_charts(folder: Path) -> Iterator[str]:
+def _serve_charts(directory: Path) -> Iterator[str]:
     """Serve two versions of `web`, of `store`, which generates a password, and of `operator`."""
     entries: dict[str, list[object]] = {"web": [], "store": [], "operator": []}
     for name, version in ((name, version) for name in entries for version in _VERSIONS):
@@ -329,12 +331,14 @@ def _serve_charts(folder: Path) -> Iterator[str]:
             api_version, kind = type.split()
             header = f"apiVersion: {api_version}\nkind: {kind}\n"
             files[f"templates/{kind}.yaml"] = f"{header}{_METADATA}{body}\n"
-        _write(folder / version / name, files)
-        with tarfile.open(folder / f"{name}-{version}.tgz", "w:gz") as archive:
-            archive.add(folder / version / name, name)
+        _write(directory / version / name, files)
+        with tarfile.open(directory / f"{name}-{version}.tgz", "w:gz") as archive:
+            archive.add(directory / version / name, name)
         entries[name].append(chart | {"urls": [f"{name}-{version}.tgz"]})
-    _write(folder, {"index.yaml": dump({"apiVersion": "v1", "entries": entries})})
-    with ThreadingHTTPServer(("127.0.0.1", 0), partial(_QuietHandler, directory=folder)) as server:
+    _write(directory, {"index.yaml": dump({"apiVersion": "v1", "entries": entries})})
+    with ThreadingHTTPServer(
+        ("127.0.0.1", 0), partial(_QuietHandler, directory=directory)
+    ) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"
@@ -342,23 +346,23 @@ def _serve_charts(folder: Path) -> Iterator[str]:
             server.shutdown()
 
 
-def _commit(folder: Path, files: Mapping[str, str], branches: Mapping[str, list[_Edit]]) -> None:
+def _commit(directory: Path, files: Mapping[str, str], branches: Mapping[str, list[_Edit]]) -> None:
     def git(*arguments: str) -> None:
         author = ("-c", "user.name=bench", "-c", "user.email=bench@example.test")
-        subprocess.run(["git", *author, *arguments], cwd=folder, check=True, capture_output=True)
+        subprocess.run(["git", *author, *arguments], cwd=directory, check=True, capture_output=True)
 
-    _write(folder, files)
+    _write(directory, files)
     git("init", "--initial-branch=main")
     git("add", "--all")
     git("commit", "--message=main")
     for branch, edits in branches.items():
         git("switch", "--create", branch, "main")
-        _write(folder, {path: files[path].replace(old, new) for path, old, new in edits})
+        _write(directory, {path: files[path].replace(old, new) for path, old, new in edits})
         git("commit", "--all", f"--message={branch}")
     git("switch", "main")
 
 
-def _write(folder: Path, files: Mapping[str, str]) -> None:
+def _write(directory: Path, files: Mapping[str, str]) -> None:
     for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)

@@ -45,8 +45,8 @@ class Sample:
 
 def run() -> Iterator[Line]:
     for case in CASES:
-        with tempfile.TemporaryDirectory() as folder:
-            paths = Path(folder, "current"), Path(folder, "proposed")
+        with tempfile.TemporaryDirectory() as directory:
+            paths = Path(directory, "current"), Path(directory, "proposed")
             for path, lines in zip(paths, case.sides(), strict=True):
                 path.write_bytes("".join(f"{line}\n" for line in lines).encode())
             yield from _compare(case, *paths)

@@ -57,9 +57,9 @@ class _Usage:
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """Runs Foretell in `folder`, with these `tools` by name."""
+    """Runs Foretell in `directory`, with these `tools` by name."""
 
-    folder: Path
+    directory: Path
     tools: Mapping[str, Path]
 
     def plan(
@@ -69,7 +69,7 @@ class Bench:
 
         With the variables of a CI `job`, it also comments.
         """
-        home = Path(tempfile.mkdtemp(dir=self.folder))
+        home = Path(tempfile.mkdtemp(dir=self.directory))
         for name, path in self.tools.items():
             (home / name).symlink_to(path)
         env = {
@@ -91,7 +91,7 @@ class Bench:
         """Plan a branch as a pull request on a stand-in for GitHub."""
         command = [str(self.tools["git"]), "rev-parse", branch]
         head = (await to_thread(_measure, command, repository, {})).output.decode().strip()
-        write_event(event := self.folder / "event.json", head)
+        write_event(event := self.directory / "event.json", head)
         async with serve_github(make_github(head)) as address:
             job = make_github_variables(address, event) | {"GITHUB_TOKEN": GITHUB_TOKEN}
             job["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"  # the chart repository
@@ -99,7 +99,7 @@ class Bench:
 
     def run_bare(self, repository: Path, commands: Sequence[Sequence[str]]) -> float:
         """Return the CPU seconds of helm and kustomize commands."""
-        env = {"HOME": str(self.folder)}
+        env = {"HOME": str(self.directory)}
         return sum(
             _measure([str(self.tools[name]), *arguments], repository, env).cpu_seconds
             for name, *arguments in commands
@@ -114,15 +114,15 @@ def run() -> Iterator[Line]:
         "helmfile": run_async(finder.find_pinned(HELMFILE)),
         "git": Path(shutil.which("git") or "git"),
     }
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        bench = Bench(Path(folder), tools)
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        bench = Bench(Path(directory), tools)
         for count in os.environ.get("BENCH_APPS", "60,600").split(","):
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
 
 
 def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
-    with _fleets.make_flux_fleet(bench.folder / f"flux-{app_count}", app_count) as fleet:
+    with _fleets.make_flux_fleet(bench.directory / f"flux-{app_count}", app_count) as fleet:
         # All clusters run the same commands.
         unit = bench.run_bare(fleet.path, fleet.commands) * len(_fleets.CLUSTERS)
         memory_mb = 0.0
@@ -140,7 +140,7 @@ def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
 
 
 def _measure_overlays(bench: Bench) -> Iterator[Line]:
-    fleet = _fleets.make_overlays(bench.folder / "overlays")
+    fleet = _fleets.make_overlays(bench.directory / "overlays")
     unit = bench.run_bare(fleet.path, fleet.commands)
     usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
     yield Line("fleet-overlay", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))

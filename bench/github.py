@@ -225,9 +225,9 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Stor
     for number in range(PULLS):
         fake.add_pull("acme/shop", number + 1, f"{number:040x}")
     assert isinstance(fake.clock, ManualClock)
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
         async with (
-            open_database(Settings(data_dir=Path(folder))) as (_, store),
+            open_database(Settings(data_dir=Path(directory))) as (_, store),
             HttpClient(
                 "https://api.github.com", HttpOptions(transport=_make_transport(fake))
             ) as http,

@@ -32,16 +32,16 @@ class _Measurement:
 
 
 def run() -> Iterable[Line]:
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        yield asyncio.run(_compare(Path(folder)))
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        yield asyncio.run(_compare(Path(directory)))
 
 
-async def _compare(folder: Path) -> Line:
-    repository = await make_repository(folder / "shop")
+async def _compare(directory: Path) -> Line:
+    repository = await make_repository(directory / "shop")
     tool = await inspect_helm(await Toolchain(read_settings()).find(HELM))
-    bare = await _run_bare_helm(tool.path, repository, folder)
-    ours = await _run_agent(tool.path, repository, folder)
-    again = await _run_bare_helm(tool.path, repository, folder)
+    bare = await _run_bare_helm(tool.path, repository, directory)
+    ours = await _run_agent(tool.path, repository, directory)
+    again = await _run_bare_helm(tool.path, repository, directory)
     baseline = min(bare, again)
     note = (
         f"{TARGETS} targets, {DISTINCT} distinct inputs: {ours.renders} renders in "
@@ -51,9 +51,9 @@ async def _compare(folder: Path) -> Line:
     return Line("helm", ours.seconds / baseline, 1.2, note)
 
 
-async def _run_bare_helm(tool: Path, repository: DemoRepository, folder: Path) -> float:
+async def _run_bare_helm(tool: Path, repository: DemoRepository, directory: Path) -> float:
     """Measure `helm template` for both sides of each distinct input, one process per core."""
-    checkouts = Checkouts(folder / "bare")
+    checkouts = Checkouts(directory / "bare")
     trees = [
         await checkouts.check_out(repository.path, sha)
         for sha in (repository.base, repository.head)
@@ -61,13 +61,13 @@ async def _run_bare_helm(tool: Path, repository: DemoRepository, folder: Path) -
     slots = asyncio.Semaphore(os.cpu_count() or 1)
 
     async def render(tree: Path, number: int) -> None:
-        values = folder / f"values-{number}.yaml"
+        values = directory / f"values-{number}.yaml"
         values.write_text(f"replicas: {number + 1}\n")
         argv = [str(tool), "template", "web", str(tree / "charts/storefront")]
         argv += ["-f", str(tree / "envs/production.yaml"), "-f", str(values)]
         async with slots:
             child = await asyncio.create_subprocess_exec(  # noqa: TID251
-                *argv, stdout=asyncio.subprocess.PIPE, env={"HOME": str(folder)}
+                *argv, stdout=asyncio.subprocess.PIPE, env={"HOME": str(directory)}
             )
             await child.communicate()
         assert child.returncode == 0
@@ -77,8 +77,8 @@ async def _run_bare_helm(tool: Path, repository: DemoRepository, folder: Path) -
     return time.perf_counter() - started
 
 
-async def _run_agent(tool: Path, repository: DemoRepository, folder: Path) -> _Measurement:
-    async with agent_tools(make_settings(helm=tool, cache_dir=folder / "ours")) as tools:
+async def _run_agent(tool: Path, repository: DemoRepository, directory: Path) -> _Measurement:
+    async with agent_tools(make_settings(helm=tool, cache_dir=directory / "ours")) as tools:
         agent = HelmAgent(tools)
         # Warm up: check helm's version and start the template process.
         await agent.plan(_make_context(repository, DISTINCT + 1), None)

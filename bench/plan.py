@@ -32,8 +32,8 @@ def run() -> Iterable[Line]:
 
 
 async def _measure() -> Line:
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        settings = Settings(data_dir=Path(folder), port=0)
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        settings = Settings(data_dir=Path(directory), port=0)
         async with open_backend(settings) as backend:
             await create_inventory(backend)
             async with serve(backend) as client:

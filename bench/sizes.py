@@ -35,7 +35,7 @@ ON CONFLICT DO NOTHING
 def run() -> Iterable[Line]:
     """Compare the CPU time per target of a plan with that of a plan a quarter of its size."""
     with open_installation() as installation:
-        repository = installation.data_folder / "shop"
+        repository = installation.data_directory / "shop"
         asyncio.run(make_repository(repository))
         installation.env |= SETTINGS | {
             "FORETELL_CHART_ROOTS": str(repository),
@@ -72,7 +72,7 @@ def _make_inventory(repository: Path, count: int) -> dict[str, Any]:
 
 def _measure(installation: Installation, server: Server, count: int) -> tuple[float, str]:
     """Plan the demo's chart. Return the CPU seconds per target, and a description of all costs."""
-    put_inventory(server, _make_inventory(installation.data_folder / "shop", count))
+    put_inventory(server, _make_inventory(installation.data_directory / "shop", count))
     pid, postgres = server.process.pid, installation.read_postmaster_pid()
     with psycopg.connect(installation.dsn(), autocommit=True) as connection:
 

@@ -28,12 +28,12 @@ RESOURCES = 'resource "terraform_data" "more" {\n  count = %d\n  input = count.i
 def run() -> Iterator[Line]:
     tool = asyncio.run(Toolchain(read_settings()).find(TOFU))
     for count in (0, 300):
-        with tempfile.TemporaryDirectory() as folder:
-            yield _compare(tool, Path(folder), count)
+        with tempfile.TemporaryDirectory() as directory:
+            yield _compare(tool, Path(directory), count)
 
 
-def _compare(tool: Path, folder: Path, count: int) -> Line:
-    repository = StackRepository(folder / "shop", folder / "states")
+def _compare(tool: Path, directory: Path, count: int) -> Line:
+    repository = StackRepository(directory / "shop", directory / "states")
     repository.create()
     for stack in AFFECTED:
         repository.write(f"live/{stack}/more.tf", RESOURCES % count)
@@ -47,8 +47,8 @@ def _compare(tool: Path, folder: Path, count: int) -> Line:
     def run_bare() -> None:
         for stack in AFFECTED:
             repository.run(tool, stack, "init", "-input=false")
-            repository.run(tool, stack, "plan", "-lock=false", f"-out={folder}/plan")
-            repository.run(tool, stack, "show", "-json", f"{folder}/plan")
+            repository.run(tool, stack, "plan", "-lock=false", f"-out={directory}/plan")
+            repository.run(tool, stack, "show", "-json", f"{directory}/plan")
 
     def run_foretell() -> None:
         command = [
@@ -58,9 +58,9 @@ def _compare(tool: Path, folder: Path, count: int) -> Line:
             "--base",
             "HEAD~",
         ]
-        folders = {f"FORETELL_{name}_DIR": str(folder / name) for name in ("CACHE", "DATA")}
-        env = {**os.environ, **folders, "FORETELL_TERRAFORM": str(tool)}
-        subprocess.run(command, cwd=repository.folder, env=env, check=True, capture_output=True)
+        directories = {f"FORETELL_{name}_DIR": str(directory / name) for name in ("CACHE", "DATA")}
+        env = {**os.environ, **directories, "FORETELL_TERRAFORM": str(tool)}
+        subprocess.run(command, cwd=repository.directory, env=env, check=True, capture_output=True)
 
     (cpu, wall), (bare_cpu, bare_wall) = _measure(run_foretell), _measure(run_bare)
     note = (

@@ -38,30 +38,30 @@ def run() -> Iterable[Line]:
     python: Command = [sys.executable, "-c", "pass"]
     yield _compare("startup.help", [FORETELL, "--help"], [python], 10)
     tool = asyncio.run(Toolchain(read_settings()).find(HELM))
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        _make_repository(folder)
-        helm: Command = [tool, "template", "web", f"{folder}/chart"]
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        _make_repository(directory)
+        helm: Command = [tool, "template", "web", f"{directory}/chart"]
         plan: Command = [
             FORETELL,
             "plan",
             "--local",
             "--no-validate",
             "--file",
-            f"{folder}/foretell.yaml",
+            f"{directory}/foretell.yaml",
         ]
         yield _compare("startup.plan-one-chart", plan, [helm, helm], 5)
 
 
-def _make_repository(folder: str) -> None:
+def _make_repository(directory: str) -> None:
     """Write a chart, commit it and change one value."""
     for name, text in FILES.items():
-        path = Path(folder, name)
+        path = Path(directory, name)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
     author = ["-c", "user.name=bench", "-c", "user.email=bench@example.test"]
     for command in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
-        subprocess.run(["git", *command], cwd=folder, check=True)
-    Path(folder, "chart/values.yaml").write_text("color: blue\n")
+        subprocess.run(["git", *command], cwd=directory, check=True)
+    Path(directory, "chart/values.yaml").write_text("color: blue\n")
 
 
 def _compare(name: str, ours: Command, baselines: Sequence[Command], goal: float) -> Line:

@@ -40,8 +40,8 @@ class _Measurement:
 
 
 def run() -> Iterable[Line]:
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        measured = asyncio.run(_measure(Path(folder)))
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        measured = asyncio.run(_measure(Path(directory)))
     baseline = WORKSPACES * NEEDED_CALLS / PER_SECOND
     yield Line(
         name="terraform-cloud",
@@ -61,21 +61,23 @@ def run() -> Iterable[Line]:
     )
 
 
-async def _measure(folder: Path) -> _Measurement:
-    (folder / "repository").mkdir()
-    (folder / "repository" / "main.tf").write_text("# a configuration\n")
+async def _measure(directory: Path) -> _Measurement:
+    (directory / "repository").mkdir()
+    (directory / "repository" / "main.tf").write_text("# a configuration\n")
     fake = FakeTerraformCloud(SystemClock(), {"token": Access.ADMIN})
     fake.limit.per_window = PER_SECOND
     names = [f"workspace-{number}" for number in range(WORKSPACES)]
     for name in names:
         fake.add("acme", name, _make_script())
-    settings = Settings(cache_dir=folder)
+    settings = Settings(cache_dir=directory)
     async with agent_tools(settings, trusted=True, environ={"TOKEN": "token"}) as tools:
         tools = replace(tools, rate_limiter=InMemoryRateLimiter())
         agent = TerraformCloudAgent(tools, call_in_process(fake))
         slots = asyncio.Semaphore(CONCURRENCY)
         start = time.perf_counter()
-        await asyncio.gather(*(_plan(agent, _make_context(folder, name), slots) for name in names))
+        await asyncio.gather(
+            *(_plan(agent, _make_context(directory, name), slots) for name in names)
+        )
         seconds = time.perf_counter() - start
     calls = sum(not call.path.startswith(OBJECTS) for call in fake.calls)
     return _Measurement(seconds, calls, fake.limit.refused)
@@ -94,14 +96,14 @@ def _make_script() -> Script:
     return Script(statuses=statuses, status_duration=timedelta(seconds=1), plan=plan)
 
 
-def _make_context(folder: Path, workspace: str) -> DispatchContext:
+def _make_context(directory: Path, workspace: str) -> DispatchContext:
     config: JsonObject = {
         "organization": "acme",
         "token": {"env": "TOKEN"},
         "template": {"workspace": workspace, "variables": {"replicas": 3}},
         "repository": {"url": "."},
     }
-    side = make_side(config, checkout=Checkout(str(folder / "repository"), ""))
+    side = make_side(config, checkout=Checkout(str(directory / "repository"), ""))
     context = make_context("terraform-cloud", current=None, proposed=side)
     return replace(context, invocation_id=InvocationId(workspace))
 

@@ -56,20 +56,23 @@ resource "terraform_data" "r" {
 
 def run() -> Iterator[Line]:
     tool = shutil.which("terraform") or str(asyncio.run(Toolchain(read_settings()).find(TOFU)))
-    with tempfile.TemporaryDirectory() as folder:
-        yield from _make_lines(tool, Path(folder))
+    with tempfile.TemporaryDirectory() as directory:
+        yield from _make_lines(tool, Path(directory))
 
 
-def _make_lines(tool: str, folder: Path) -> Iterator[Line]:
-    _create_plan(tool, folder)
-    document = json.loads(_run_tool(tool, folder, "show", "-json", "plan"))
+def _make_lines(tool: str, directory: Path) -> Iterator[Line]:
+    _create_plan(tool, directory)
+    document = json.loads(_run_tool(tool, directory, "show", "-json", "plan"))
     paths = {
-        number: _write_truncated_plan(document, number, folder) for number in (RESOURCES, *GROWTH)
+        number: _write_truncated_plan(document, number, directory)
+        for number in (RESOURCES, *GROWTH)
     }
     del document
     baselines, ours = [], []
     for _ in range(ROUNDS):
-        baselines.append(_measure_seconds(lambda: _run_tool(tool, folder, "show", "-json", "plan")))
+        baselines.append(
+            _measure_seconds(lambda: _run_tool(tool, directory, "show", "-json", "plan"))
+        )
         ours.append(_measure_in_child(paths[RESOURCES]))
     baseline, seconds = min(baselines), min(sample["seconds"] for sample in ours)
     description = f"{Path(tool).name} show -json {baseline:.2f} s"
@@ -104,27 +107,32 @@ def _measure_growth(paths: dict[int, Path], large: float) -> Iterator[Line]:
         yield Line(f"tfplan_growth_{number}", whole / fastest[number], GROWTH_GOAL, note)
 
 
-def _create_plan(tool: str, folder: Path) -> None:
-    (folder / "main.tf").write_text(CONFIGURATION.replace("COUNT", str(RESOURCES)))
-    _run_tool(tool, folder, "init", "-input=false")
-    _run_tool(tool, folder, "plan", "-input=false", "-out=plan")
+def _create_plan(tool: str, directory: Path) -> None:
+    (directory / "main.tf").write_text(CONFIGURATION.replace("COUNT", str(RESOURCES)))
+    _run_tool(tool, directory, "init", "-input=false")
+    _run_tool(tool, directory, "plan", "-input=false", "-out=plan")
 
 
-def _run_tool(tool: str, folder: Path, *arguments: str) -> bytes:
+def _run_tool(tool: str, directory: Path, *arguments: str) -> bytes:
     environment = {**os.environ, "TF_CLI_CONFIG_FILE": os.devnull, "CHECKPOINT_DISABLE": "1"}
     argv = [tool, *arguments]
     return subprocess.run(
-        argv, cwd=folder, env=environment, check=True, capture_output=True, stdin=subprocess.DEVNULL
+        argv,
+        cwd=directory,
+        env=environment,
+        check=True,
+        capture_output=True,
+        stdin=subprocess.DEVNULL,
     ).stdout
 
 
-def _write_truncated_plan(document: dict[str, Any], number: int, folder: Path) -> Path:
+def _write_truncated_plan(document: dict[str, Any], number: int, directory: Path) -> Path:
     """Write the plan with only its first `number` resources, and return the path."""
     module = document["planned_values"]["root_module"]
     values = {"root_module": {"resources": module["resources"][:number]}}
     changes = document["resource_changes"][:number]
     part = {**document, "resource_changes": changes, "planned_values": values}
-    path = folder / f"{number}.json"
+    path = directory / f"{number}.json"
     path.write_text(json.dumps(part))
     return path
 

@@ -42,10 +42,10 @@ def _start_bare_server() -> None:
     """Start the tools with the options that the tests need anyway, and stop them when ready."""
     toolchain = Toolchain(read_settings())
     paths = {item.name: asyncio.run(toolchain.find(item)) for item in (ETCD, KUBE_APISERVER)}
-    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as folder:
-        processes = Processes(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
+        processes = Processes(Path(directory))
         try:
-            start_kubernetes(paths.__getitem__, processes, Path(folder)).http.close()
+            start_kubernetes(paths.__getitem__, processes, Path(directory)).http.close()
         finally:
             processes.stop()
 
@@ -59,15 +59,15 @@ def _plan(objects: int, targets: int) -> tuple[float, int]:
         "deployments": [{"name": "Web"}],
     }
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as name:
-        folder = Path(name)
-        (folder / "foretell.yaml").write_text(json.dumps(inventory))
-        (folder / "apps").mkdir()
-        (folder / "apps/web.yaml").write_text(_make_deployments(objects, replicas=1))
+        directory = Path(name)
+        (directory / "foretell.yaml").write_text(json.dumps(inventory))
+        (directory / "apps").mkdir()
+        (directory / "apps/web.yaml").write_text(_make_deployments(objects, replicas=1))
         author = ["-c", "user.name=bench", "-c", "user.email=bench@example.test"]
         for command in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
-            subprocess.run(["git", *command], cwd=folder, check=True)
-        (folder / "apps/web.yaml").write_text(_make_deployments(objects, replicas=2))
-        return _measure([str(FORETELL), "plan", "--local", "-o", "json"], folder)
+            subprocess.run(["git", *command], cwd=directory, check=True)
+        (directory / "apps/web.yaml").write_text(_make_deployments(objects, replicas=2))
+        return _measure([str(FORETELL), "plan", "--local", "-o", "json"], directory)
 
 
 def _make_deployments(count: int, replicas: int) -> str:
@@ -81,12 +81,12 @@ def _make_deployments(count: int, replicas: int) -> str:
     )
 
 
-def _measure(command: Sequence[str], folder: Path) -> tuple[float, int]:
+def _measure(command: Sequence[str], directory: Path) -> tuple[float, int]:
     started, peak = _read_cpu_seconds(), 0
     env = os.environ | {"FORETELL_VALIDATE_OBJECTS": "true"}
     with tempfile.TemporaryFile() as output:
         with subprocess.Popen(
-            command, cwd=folder, env=env, stdout=output, stderr=output
+            command, cwd=directory, env=env, stdout=output, stderr=output
         ) as process:
             while process.poll() is None:
                 peak = max(peak, sum(measure_tree_memory(process.pid).values()))

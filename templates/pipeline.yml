@@ -13,7 +13,7 @@ spec:
       type: boolean
       default: false
     file:
-      description: The inventory, a file or a folder. By default, foretell.yaml if it exists.
+      description: The inventory, a file or a directory. By default, foretell.yaml if it exists.
       default: ""
     deployment:
       description: The slug of one deployment. By default, all are planned, and share the status `foretell / plan`.

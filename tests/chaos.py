@@ -211,9 +211,9 @@ def find_problems(installation: Installation, client: Client) -> list[str]:
     ]
 
 
-async def kill_while_concluding(folder: Path) -> list[str]:
+async def kill_while_concluding(directory: Path) -> list[str]:
     """Kill the only worker while `conclude` fetches the history for a revert. Return problems."""
-    branches = Branches(folder / "shop", claim("a"), {}, claim("b"))
+    branches = Branches(directory / "shop", claim("a"), {}, claim("b"))
     branches.git("checkout", "-B", "feature", "main")
     head = branches.commit(claim("a"))
     github = make_github(head)
@@ -229,7 +229,7 @@ async def kill_while_concluding(folder: Path) -> list[str]:
             server.kill()
             killed.set()
 
-    with open_installation() as installation, serve_git(folder, kill_once) as git_url:
+    with open_installation() as installation, serve_git(directory, kill_once) as git_url:
         async with serve_github(github) as address, asyncio.timeout(TIMEOUT_SECONDS):
             installation.env |= SETTINGS | {
                 "FORETELL_GITHUB_API_URL": address,
@@ -259,8 +259,8 @@ def main() -> int:
     seed = int(sys.argv[1]) if len(sys.argv) > 1 else int(time.time())
     print(f"seed {seed}", flush=True)
     problems = run(seed, int(sys.argv[2]) if len(sys.argv) > 2 else ROUNDS)
-    with tempfile.TemporaryDirectory() as folder:
-        problems += asyncio.run(kill_while_concluding(Path(folder)))
+    with tempfile.TemporaryDirectory() as directory:
+        problems += asyncio.run(kill_while_concluding(Path(directory)))
     for problem in problems:
         print(problem)
     print(f"{len(problems)} problems" if problems else "nothing was lost or done twice")

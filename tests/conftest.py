@@ -44,7 +44,7 @@ _database_numbers = count(1)
 _directory_numbers = count(1)
 
 # Git sets these for hooks and `rebase --exec`. The git commands that tests start would write to
-# that repository, whatever their folder is.
+# that repository, whatever their directory is.
 for _name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR"):
     os.environ.pop(_name, None)
 
@@ -141,9 +141,9 @@ def postgres() -> Iterator[str]:
     if url := os.environ.get(SERVER_VARIABLE):
         yield url
         return
-    # Not in pytest's own folder: the account that the server runs as can't enter it.
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
-        server = EmbeddedPostgres(Path(folder), ephemeral=True)
+    # Not in pytest's own directory: the account that the server runs as can't enter it.
+    with tempfile.TemporaryDirectory(prefix="foretell-test-") as directory:
+        server = EmbeddedPostgres(Path(directory), ephemeral=True)
         yield asyncio.run(server.start())
         asyncio.run(server.stop())
 
@@ -194,14 +194,14 @@ def database(shared_database: str, cleanup_pool: ConnectionPool) -> Iterator[str
 
 @pytest.fixture(scope="session")
 def opa_tool() -> Path:
-    """Return the installed `opa`, or download it once into Foretell's own cache folder."""
+    """Return the installed `opa`, or download it once into Foretell's own cache directory."""
     return find_tool(OPA)
 
 
 @pytest.fixture
 def cache_with_opa(tmp_path: Path, opa_tool: Path) -> Path:
-    """A new cache folder that shares the downloaded tools of Foretell's own."""
-    folder = tmp_path / "cache"
-    folder.mkdir()
-    (folder / "programs").symlink_to(read_settings().cache_dir / "programs")
-    return folder
+    """A new cache directory that shares the downloaded tools of Foretell's own."""
+    directory = tmp_path / "cache"
+    directory.mkdir()
+    (directory / "programs").symlink_to(read_settings().cache_dir / "programs")
+    return directory

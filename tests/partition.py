@@ -72,18 +72,18 @@ def open_network() -> Iterator[None]:
 class Machines:
     """Workers with their own networks and caches, and an API that computes nothing itself."""
 
-    folder: Path
+    directory: Path
     env: dict[str, str]
     api: httpx.AsyncClient
     database: psycopg.Connection[Any]
     workers: dict[int, Processes] = field(default_factory=dict)
 
     def start_worker(self, number: int) -> None:
-        folder = self.folder / f"worker-{number}"
-        folder.mkdir()
-        worker = self.workers[number] = Processes(folder)
+        directory = self.directory / f"worker-{number}"
+        directory.mkdir()
+        worker = self.workers[number] = Processes(directory)
         command = ["ip", "netns", "exec", f"{BRIDGE}-{number}", str(FORETELL), "worker"]
-        worker.start("worker", command, self.env | {"FORETELL_CACHE_DIR": str(folder / "cache")})
+        worker.start("worker", command, self.env | {"FORETELL_CACHE_DIR": str(directory / "cache")})
         worker.wait_until("worker", lambda: "worker is running" in worker.read_log_tail("worker"))
 
     def stop_workers(self, keep: int = 0) -> None:
@@ -92,7 +92,7 @@ class Machines:
 
     async def request_plan(self, tag: str, variant: str = "resource.metadata.variant") -> str:
         values = {"tag": "{{ version.tag }}", "variant": "v{{ " + variant + " }}"}
-        config = {"chart": str(self.folder / "chart"), "values": values}
+        config = {"chart": str(self.directory / "chart"), "values": values}
         inventory = {
             "jobAgents": [{"name": "helm", "type": "helm", "config": config}],
             "environments": [{"name": "production"}],
@@ -104,7 +104,7 @@ class Machines:
             "policies": [POLICY],
         }
         (await self.api.put("/v1/workspaces/shop/inventory", json=inventory)).raise_for_status()
-        (self.folder / "renders").write_text("")
+        (self.directory / "renders").write_text("")
         response = await self.api.post(PLAN, json={"tag": tag}, headers={"Prefer": "wait=0"})
         return str(response.raise_for_status().json()["id"])
 
@@ -131,7 +131,7 @@ class Machines:
 
     def count_renders(self, plan_id: str, title: str) -> int:
         self.read_results(plan_id)
-        hosts = (self.folder / "renders").read_text().split()
+        hosts = (self.directory / "renders").read_text().split()
         print(f"{title}: {len(hosts)} renders on {len(set(hosts))} of the workers", flush=True)
         return len(hosts)
 
@@ -175,27 +175,27 @@ async def cut_off_a_worker(machines: Machines) -> None:
     assert machines.read_results(plan_id) == results, "the worker changed a completed plan"
 
 
-def write_files(folder: Path) -> None:
+def write_files(directory: Path) -> None:
     """Write the chart, and a helm that logs its worker's process id for each render."""
     for name, text in CHART.items():
-        (folder / "chart" / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / "chart" / name).write_text(text)
-    (folder / "helm").write_text(
-        f'#!/bin/sh\n[ "$1" = template ] && echo $PPID >> {folder}/renders\n'
+        (directory / "chart" / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / "chart" / name).write_text(text)
+    (directory / "helm").write_text(
+        f'#!/bin/sh\n[ "$1" = template ] && echo $PPID >> {directory}/renders\n'
         f'exec {find("helm4")} "$@"\n'
     )
-    (folder / "helm").chmod(0o755)
+    (directory / "helm").chmod(0o755)
 
 
-async def run(folder: Path, dsn: str) -> None:
-    write_files(folder)
+async def run(directory: Path, dsn: str) -> None:
+    write_files(directory)
     env = {
         "PATH": os.environ["PATH"],
         "FORETELL_DATABASE_URL": dsn,
         "FORETELL_SECRET_KEY": "k" * 32,
-        "FORETELL_CACHE_DIR": str(folder / "cache"),
-        "FORETELL_CHART_ROOTS": str(folder / "chart"),
-        "FORETELL_HELM": str(folder / "helm"),
+        "FORETELL_CACHE_DIR": str(directory / "cache"),
+        "FORETELL_CHART_ROOTS": str(directory / "chart"),
+        "FORETELL_HELM": str(directory / "helm"),
         "FORETELL_OPA": str(find("opa")),
         "FORETELL_PORT": "0",
         "FORETELL_VALIDATE_OBJECTS": "false",
@@ -207,7 +207,7 @@ async def run(folder: Path, dsn: str) -> None:
         async with httpx.AsyncClient(base_url=url, headers=headers, timeout=TIMEOUT_SECONDS) as api:
             await api.put("/v1/workspaces/shop", json={"name": "shop"})
             with psycopg.connect(dsn, autocommit=True) as database:
-                machines = Machines(folder, env, api, database)
+                machines = Machines(directory, env, api, database)
                 try:
                     await compare_renders(machines)
                     await cut_off_a_worker(machines)
@@ -226,12 +226,12 @@ def main() -> None:
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
     with (
         open_network(),
-        tempfile.TemporaryDirectory(prefix="foretell-partition-") as folder,
-        tempfile.TemporaryDirectory(prefix="foretell-postgres-") as postgres_folder,
+        tempfile.TemporaryDirectory(prefix="foretell-partition-") as directory,
+        tempfile.TemporaryDirectory(prefix="foretell-postgres-") as postgres_directory,
     ):
-        postgres = PostgresServer(postgres_tools, Path(postgres_folder))
+        postgres = PostgresServer(postgres_tools, Path(postgres_directory))
         try:
-            asyncio.run(run(Path(folder), postgres.start(f"{SUBNET}.254")))
+            asyncio.run(run(Path(directory), postgres.start(f"{SUBNET}.254")))
         finally:
             postgres.stop()
     print("nothing was lost or saved twice")

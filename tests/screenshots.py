@@ -106,7 +106,7 @@ async def photograph_pages(data_dir: Path) -> None:
         await page.screenshot(path=ASSETS / "page-change-group.png")
 
 
-def plan_fleet(folder: Path) -> str:
+def plan_fleet(directory: Path) -> str:
     """Return the comment for a new image on 200 clusters, with a mistake in two overlays."""
     sizes = {"production": 180, "edge": 12, "staging": 8}
     config = {"path": "overlays/{{ environment.name }}", "namespace": "shop"}
@@ -138,21 +138,21 @@ def plan_fleet(folder: Path) -> str:
         "overlays/edge/kustomization.yaml": overlay + yaml.safe_dump({"patches": [relabel]}),
         "overlays/staging/kustomization.yaml": overlay + yaml.safe_dump({"patches": [patch]}),
     }
-    run_git(folder, "init")
-    write_files(folder, files)
-    base = commit(folder)
-    write_files(folder, edits)
-    head = commit(folder)
+    run_git(directory, "init")
+    write_files(directory, files)
+    base = commit(directory)
+    write_files(directory, edits)
+    head = commit(directory)
     foretell = Path(sys.executable).with_name("foretell")
     command = [str(foretell), "plan", "--base", base, "--head", head, "--output", "markdown"]
-    process = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True)
+    process = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True)
     assert process.returncode == 3, "the change should fail"
     return process.stdout
 
 
-async def photograph_comment(folder: Path) -> None:
+async def photograph_comment(directory: Path) -> None:
     """Render Foretell's Markdown in the style of a forge."""
-    html = MarkdownIt().enable("table").render(plan_fleet(folder))
+    html = MarkdownIt().enable("table").render(plan_fleet(directory))
     for box in ("caution", "warning"):
         html = html.replace(f"[!{box.upper()}]", f'<span class="{box}">{box.capitalize()}</span>')
     for start, style in (("@@", "hunk"), (r"\+", "added"), ("-", "removed")):
@@ -172,5 +172,5 @@ async def photograph_comment(folder: Path) -> None:
 if __name__ == "__main__":
     photographers = {"comment": photograph_comment, "pages": photograph_pages}
     for subject in sys.argv[1:] or photographers:
-        with tempfile.TemporaryDirectory(prefix="foretell-screenshots-") as folder:
-            asyncio.run(photographers[subject](Path(folder)))
+        with tempfile.TemporaryDirectory(prefix="foretell-screenshots-") as directory:
+            asyncio.run(photographers[subject](Path(directory)))

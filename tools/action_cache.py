@@ -57,7 +57,15 @@ def find() -> dict[str, str]:
 
 def make_prefix() -> str:
     """Return a key for this Foretell, Python, machine and inventory."""
-    names = ("ImageOS", "RUNNER_OS", "RUNNER_ARCH", "RUNNER_TEMP", "FOLDER", "FILE", "DEPLOYMENT")
+    names = (
+        "ImageOS",
+        "RUNNER_OS",
+        "RUNNER_ARCH",
+        "RUNNER_TEMP",
+        "DIRECTORY",
+        "FILE",
+        "DEPLOYMENT",
+    )
     digest = hashlib.sha256(repr([sys.executable, *map(os.getenv, names)]).encode())
     for pattern in ("action.yml", "tools/action_cache.py", "*.toml", "*.lock", "src/**/*"):
         for path in sorted(filter(Path.is_file, ACTION.glob(pattern))):
@@ -99,7 +107,7 @@ def fill() -> dict[str, str]:
     """Download what plans need, write the archive, and return its `key`."""
     remove(DOWNLOADS / "charts")  # a plan with logins may have run
     download_without_logins()
-    # The folders in `charts` are unpacked copies, which can come from a private git repository.
+    # The directories in `charts` are unpacked copies, which can come from a private git repository.
     charts = filter(Path.is_file, DOWNLOADS.glob("charts/*"))
     paths = [ENVIRONMENT, DOWNLOADS / "programs", DOWNLOADS / "terraform/providers", *charts]
     names = "".join(f"{path.relative_to(TEMP)}\n" for path in paths if path.exists())
@@ -132,11 +140,11 @@ def hash_file(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def remove(*folders: Path) -> None:
-    """Delete folders, which can be read-only."""
-    for folder in filter(Path.exists, folders):
-        subprocess.run(["chmod", "-R", "u+w", folder], check=True)
-        subprocess.run(["rm", "-r", folder], check=True)
+def remove(*directories: Path) -> None:
+    """Delete directories, which can be read-only."""
+    for directory in filter(Path.exists, directories):
+        subprocess.run(["chmod", "-R", "u+w", directory], check=True)
+        subprocess.run(["rm", "-r", directory], check=True)
 
 
 if __name__ == "__main__":

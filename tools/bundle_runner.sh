@@ -1,5 +1,5 @@
 #!/bin/sh
-# Create /opt/runner/python in the container image: a Python that needs no file outside its folder,
+# Create /opt/runner/python in the container image: a Python that needs no file outside its directory,
 # not even a C library. A Job's init container copies it to /captf/bin, and resolves the links.
 set -eu
 packages="annotated_doc annotated_types foretell msgspec pydantic pydantic_core rapidfuzz re2

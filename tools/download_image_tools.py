@@ -1,6 +1,6 @@
 """Download the pinned tools for the container image.
 
-Usage: python tools/download_image_tools.py CHANNEL FOLDER
+Usage: python tools/download_image_tools.py CHANNEL DIRECTORY
 """
 
 import asyncio
@@ -19,11 +19,11 @@ from foretell.system.toolchain import (
 )
 
 
-async def main(location: str, folder: str) -> None:
+async def main(location: str, directory: str) -> None:
     pins, channel = read_pins(), Channel(location)
     for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name):
         archive = await pins[name].find_archive(channel)
-        await download_executable(channel, archive, Path(folder, name))
+        await download_executable(channel, archive, Path(directory, name))
 
 
 if __name__ == "__main__":

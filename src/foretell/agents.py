@@ -29,7 +29,7 @@ from foretell.model.result import (
 from foretell.reasons import Reason
 from foretell.system.output import tail
 from foretell.system.process import Limits, ProcessError, run
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 
 __all__ = [
     "STRICT",
@@ -64,7 +64,7 @@ __all__ = [
     "Side",
     "Unsupported",
     "compare_manifests",
-    "get_scratch_folder",
+    "get_scratch_directory",
     "run",
     "tail",
 ]

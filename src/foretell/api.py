@@ -79,7 +79,7 @@ async def plan_async(
 ) -> Report:
     """Like `plan`, in the caller's event loop. Canceling it stops the tools that it started."""
     if not os.path.isdir(path):
-        raise InvalidRequest(f"{os.fspath(path)} isn't a folder: pass that of a git repository")
+        raise InvalidRequest(f"{os.fspath(path)} isn't a directory: pass that of a git repository")
     file = None if inventory is None else Path(inventory)
     revisions = base or "", head or WORKTREE
     with keep_quiet(), _raise_own_errors():

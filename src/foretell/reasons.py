@@ -157,7 +157,7 @@ class Reason(StrEnum):
 
     Plan those commits with `--base`."""
     OUTDATED_DEPENDENCY = "outdated-dependency"
-    """A copy in a chart's `charts/` folder is out of date, and the deployment would replace it.
+    """A copy in a chart's `charts/` directory is out of date, and the deployment would replace it.
 
     `a chart has an outdated dependency`
 
@@ -215,8 +215,8 @@ class Reason(StrEnum):
     If you merge into that branch, set `discovery.branch`. If the source is this repository, add it
     to `discovery.repoAliases`."""
     RENDERED_STANDALONE = "rendered-standalone"
-    """A folder or a chart was rendered by itself, because Foretell found nothing that deploys it,
-    or couldn't follow what does. That includes a base whose overlays all hide the change.
+    """A directory or a chart was rendered by itself, because Foretell found nothing that deploys
+    it, or couldn't follow what does. That includes a base whose overlays all hide the change.
 
     `apps/web/prod was rendered on its own, because nothing is known to deploy it`
 

@@ -1,4 +1,4 @@
-"""Read the documents for the tests of this folder."""
+"""Read the documents for the tests of this directory."""
 
 import subprocess
 from collections.abc import Callable
@@ -25,7 +25,7 @@ def documents() -> dict[Path, str]:
 
 @pytest.fixture(scope="session")
 def undocumented(documents: dict[Path, str]) -> Callable[..., list[str]]:
-    """Return a function that lists the names that no document in a folder contains as code.
+    """Return a function that lists the names that no document in a directory contains as code.
 
     A name counts in a code span or a fenced block. In a sentence, the same letters may be an
     English word.

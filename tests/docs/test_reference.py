@@ -2,12 +2,12 @@
 
 import pytest
 
-from tools.docs.reference import FOLDER, PAGES, PLAN_SCHEMA, generate_page, generate_plan_schema
+from tools.docs.reference import DIRECTORY, PAGES, PLAN_SCHEMA, generate_page, generate_plan_schema
 
 
 @pytest.mark.parametrize("name", PAGES)
 def test_the_page_matches_the_code(name: str) -> None:
-    assert (FOLDER / name).read_text() == generate_page(name), "run `make reference`"
+    assert (DIRECTORY / name).read_text() == generate_page(name), "run `make reference`"
 
 
 def test_the_schema_of_plans_matches_the_code() -> None:

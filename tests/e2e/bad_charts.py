@@ -23,10 +23,12 @@ _SECRET_VALUES = {"values": {"database": {"password": {"env": CANARY_VARIABLE}}}
 def write_charts(repository: Path) -> None:
     """Create a git repository with a chart for each of TEMPLATES."""
     for name, template in TEMPLATES.items():
-        folder = repository / "charts" / name / "templates"
-        folder.mkdir(parents=True)
-        (folder / "all.yaml").write_text(template)
-        (folder.parent / "Chart.yaml").write_text(f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n")
+        directory = repository / "charts" / name / "templates"
+        directory.mkdir(parents=True)
+        (directory / "all.yaml").write_text(template)
+        (directory.parent / "Chart.yaml").write_text(
+            f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n"
+        )
     commit_files(repository)
 
 

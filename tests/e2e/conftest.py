@@ -1,4 +1,4 @@
-"""A separate data folder for each test that stops or breaks servers."""
+"""A separate data directory for each test that stops or breaks servers."""
 
 from collections.abc import Iterator
 

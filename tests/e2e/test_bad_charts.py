@@ -49,14 +49,14 @@ def shared_installation() -> Iterator[Installation]:
     helm = find_tool(HELM)
     with (
         open_installation() as installation,
-        tempfile.TemporaryDirectory(prefix="foretell-charts-") as folder,
+        tempfile.TemporaryDirectory(prefix="foretell-charts-") as directory,
     ):
-        repository = Path(folder).resolve()
+        repository = Path(directory).resolve()
         write_charts(repository)
         installation.env = {
             CANARY_VARIABLE: CANARY,
             "FORETELL_HELM": str(helm),
-            "FORETELL_CACHE_DIR": str(installation.data_folder / "cache"),
+            "FORETELL_CACHE_DIR": str(installation.data_directory / "cache"),
             "FORETELL_CHART_ROOTS": json.dumps([str(repository)]),
         }
         server = installation.serve()

@@ -29,9 +29,9 @@ def usual_umask() -> Iterator[None]:
     os.umask(previous)
 
 
-def list_exposed_paths(folder: Path) -> list[Path]:
+def list_exposed_paths(directory: Path) -> list[Path]:
     """Return the paths that other users can read, write or enter."""
-    paths = [folder, *folder.rglob("*")]
+    paths = [directory, *directory.rglob("*")]
     return [path for path in paths if not path.is_symlink() and path.stat().st_mode & 0o077]
 
 
@@ -48,7 +48,7 @@ def test_the_cache_of_a_local_plan_is_private(installation: Installation, tmp_pa
     assert list_exposed_paths(cache) == []
 
 
-def test_a_server_makes_an_existing_cache_folder_private(
+def test_a_server_makes_an_existing_cache_directory_private(
     installation: Installation, tmp_path: Path
 ) -> None:
     cache = tmp_path / "cache"

@@ -24,7 +24,7 @@ from tests.support.server.installation import (
 from tests.support.waiting import TIMEOUT
 
 
-def test_two_servers_share_one_folder_and_the_last_one_stops_the_database(
+def test_two_servers_share_one_directory_and_the_last_one_stops_the_database(
     installation: Installation,
 ) -> None:
     first, second = installation.serve(), installation.serve()
@@ -104,7 +104,7 @@ def test_sigterm_stops_a_local_plan_permanently(
 ) -> None:
     """Pipelines cancel jobs with SIGTERM. The plan must not continue, now or in the next run."""
     monkeypatch.chdir(tmp_path)
-    installation.data_folder.chmod(0o711)  # the database's account needs access
+    installation.data_directory.chmod(0o711)  # the database's account needs access
     commit_files(tmp_path)
     inventory = make_inventory()
     inventory["jobAgents"][0]["config"]["delay"] = "{{ 0 if resource.name == 'place-0' else 600 }}"
@@ -127,7 +127,7 @@ def test_a_killed_server_leaves_no_tools_and_no_temporary_files(
     helm = tmp_path / "helm"
     helm.write_text(
         "#!/bin/sh\n[ $1 = version ] && echo v4.3.1 && exit\n"
-        f"pwd > {tmp_path}/folder; sleep 600 & echo $! > {tmp_path}/pid; wait\n"
+        f"pwd > {tmp_path}/directory; sleep 600 & echo $! > {tmp_path}/pid; wait\n"
     )
     helm.chmod(0o755)
     installation.env = {
@@ -143,11 +143,11 @@ def test_a_killed_server_leaves_no_tools_and_no_temporary_files(
     request_plan(server)
     pid = tmp_path / "pid"
     wait_until(lambda: pid.exists() and pid.read_text() != "")
-    folder = Path((tmp_path / "folder").read_text().strip())
-    assert folder.exists()
+    directory = Path((tmp_path / "directory").read_text().strip())
+    assert directory.exists()
     server.kill()
     wait_for_exit(int(pid.read_text()))
-    wait_until(lambda: not folder.exists())
+    wait_until(lambda: not directory.exists())
 
 
 def wait_until(is_done: Callable[[], bool]) -> None:

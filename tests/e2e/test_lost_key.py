@@ -14,7 +14,7 @@ def test_a_new_key_needs_a_confirmation_and_keeps_the_plans(installation: Instal
     server = installation.serve()
     put_inventory(server, make_inventory())
     plan_id = request_plan(server)["id"]
-    (installation.data_folder / "secret.key").unlink()
+    (installation.data_directory / "secret.key").unlink()
 
     unconfirmed = installation.run("migrate", "--new-secret-key")
     assert unconfirmed.returncode == 1

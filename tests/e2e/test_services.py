@@ -77,10 +77,10 @@ def run_service(name: str) -> Iterator[tuple[str, dict[str, str]]]:
 
 @pytest.fixture
 def repository(installation: Installation, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A git repository with a Terraform configuration, as the current folder."""
+    """A git repository with a Terraform configuration, as the current directory."""
     monkeypatch.chdir(tmp_path)
     # The database runs as another account if root runs the tests.
-    installation.data_folder.chmod(0o711)
+    installation.data_directory.chmod(0o711)
     Path("main.tf").write_text('resource "terraform_data" "web" {}\n')
     commit_files(tmp_path)
     return tmp_path

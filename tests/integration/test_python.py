@@ -74,7 +74,7 @@ def test_by_default_it_compares_the_files_with_the_default_branch() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"path": "shop/typo"}, "isn't a folder"),
+        ({"path": "shop/typo"}, "isn't a directory"),
         ({"path": "."}, "git"),
         ({"path": "shop", "base": "typo"}, "revision typo not found"),
         ({"path": "shop", "inventory": "typo.yaml"}, "no inventory at typo.yaml"),

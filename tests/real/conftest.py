@@ -28,7 +28,7 @@ from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
 from tests.support.processes import Processes
 from tests.support.server.postgres import PostgresServer
-from tests.support.tools.build import MissingTool, find, get_cache_folder, install, read_version
+from tests.support.tools.build import MissingTool, find, get_cache_directory, install, read_version
 from tests.support.tools.debian_root import build_debian_root
 from tests.support.tools.image import Image, build_image
 
@@ -168,7 +168,7 @@ def _inspect_tools_once() -> Iterator[None]:
         results: dict[Path, T] = {}
 
         async def inspect_once(path: Path) -> T:
-            if path not in results or not path.is_relative_to(get_cache_folder()):
+            if path not in results or not path.is_relative_to(get_cache_directory()):
                 results[path] = await inspect(path)
             return results[path]
 
@@ -182,9 +182,9 @@ def _inspect_tools_once() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def debian_root(find_real_tool: FindTool) -> Path:
-    """Return the root folder of a Debian with git and curl, and without Python.
+    """Return the root directory of a Debian with git and curl, and without Python.
 
-    All runs share the folder. To change it, use a copy or an overlay.
+    All runs share the directory. To change it, use a copy or an overlay.
     """
     find_real_tool("debootstrap")
     try:
@@ -201,19 +201,19 @@ def image(find_real_tool: FindTool, debian_root: Path) -> Iterator[Image]:
 
 
 @pytest.fixture
-def data_folder() -> Iterator[str]:
-    """Return a folder that PostgreSQL's user can access, unlike `tmp_path`."""
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder:
-        Path(folder).chmod(0o755)
-        yield folder
+def data_directory() -> Iterator[str]:
+    """Return a directory that PostgreSQL's user can access, unlike `tmp_path`."""
+    with tempfile.TemporaryDirectory(prefix="foretell-test-") as directory:
+        Path(directory).chmod(0o755)
+        yield directory
 
 
 @pytest.fixture(scope="session")
 def server_postgres(find_real_tool: FindTool) -> Iterator[str]:
     """Start a PostgreSQL server for this session, and return its DSN."""
-    bin_folder = find_real_tool("postgres").parent
-    with tempfile.TemporaryDirectory(prefix="foretell-postgres-") as folder:
-        server = PostgresServer(bin_folder, Path(folder))
+    bin_directory = find_real_tool("postgres").parent
+    with tempfile.TemporaryDirectory(prefix="foretell-postgres-") as directory:
+        server = PostgresServer(bin_directory, Path(directory))
         try:
             yield server.start()
         finally:
@@ -243,8 +243,8 @@ def argo_cd(find_real_tool: FindTool) -> ArgoCd:
 @contextmanager
 def _start_argo_cd(find_real_tool: FindTool) -> Iterator[ArgoCd]:
     with (
-        tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as folder,
-        start_argo_cd(find_real_tool, Path(folder), ACCOUNTS) as started,
+        tempfile.TemporaryDirectory(prefix="foretell-argo-cd-") as directory,
+        start_argo_cd(find_real_tool, Path(directory), ACCOUNTS) as started,
     ):
         yield started
 
@@ -264,10 +264,10 @@ def kubernetes(find_real_tool: FindTool) -> Kubernetes:
 
 @contextmanager
 def _start_kubernetes(find_real_tool: FindTool) -> Iterator[Kubernetes]:
-    with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as folder:
-        processes = Processes(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="foretell-kubernetes-") as directory:
+        processes = Processes(Path(directory))
         try:
-            started = start_kubernetes(find_real_tool, processes, Path(folder))
+            started = start_kubernetes(find_real_tool, processes, Path(directory))
             with closing(started.http):
                 yield started
         finally:
@@ -276,11 +276,11 @@ def _start_kubernetes(find_real_tool: FindTool) -> Iterator[Kubernetes]:
 
 @pytest.fixture(scope="session")
 def api_server_tools(find_real_tool: FindTool, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a folder for KUBEBUILDER_ASSETS."""
-    folder = tmp_path_factory.mktemp("assets")
+    """Return a directory for KUBEBUILDER_ASSETS."""
+    directory = tmp_path_factory.mktemp("assets")
     for name in ("etcd", "kube-apiserver"):
-        (folder / name).symlink_to(find_real_tool(name))
-    return folder
+        (directory / name).symlink_to(find_real_tool(name))
+    return directory
 
 
 @pytest.fixture(scope="module")

@@ -30,7 +30,7 @@ STEPS = {
 
 @dataclass
 class Job:
-    folder: Path
+    directory: Path
     github: FakeGithub
     variables: dict[str, str]
 
@@ -38,10 +38,10 @@ class Job:
         """Run a command of the cache, or a script, and return its outputs."""
         if len(command) == 1:
             command = (sys.executable, "-I", f"{ROOT}/tools/action_cache.py", *command)
-        (self.folder / "output").write_text("")
-        env, folder = self.variables | variables, self.folder / "checkout"
-        await asyncio.to_thread(subprocess.run, command, env=env, cwd=folder, check=True)
-        return dict(x.split("=", 1) for x in (self.folder / "output").read_text().splitlines())
+        (self.directory / "output").write_text("")
+        env, directory = self.variables | variables, self.directory / "checkout"
+        await asyncio.to_thread(subprocess.run, command, env=env, cwd=directory, check=True)
+        return dict(x.split("=", 1) for x in (self.directory / "output").read_text().splitlines())
 
 
 @pytest.fixture
@@ -102,13 +102,13 @@ async def test_a_job_goes_on_if_the_caches_cannot_be_listed(job: Job, status: in
 
 
 async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
-    victim, forged = job.folder / "victim", job.folder / "caches/forged"
+    victim, forged = job.directory / "victim", job.directory / "caches/forged"
     forged.parent.mkdir()
     victim.write_text("intact")
     members = {
-        "link": (tarfile.SYMTYPE, job.folder / "foretell.tar"),
-        "hard link": (tarfile.LNKTYPE, job.folder / "foretell.tar"),
-        "folder": (tarfile.DIRTYPE, job.folder / "foretell"),
+        "link": (tarfile.SYMTYPE, job.directory / "foretell.tar"),
+        "hard link": (tarfile.LNKTYPE, job.directory / "foretell.tar"),
+        "directory": (tarfile.DIRTYPE, job.directory / "foretell"),
         "file": (tarfile.REGTYPE, victim),
     }
     with tarfile.open(forged, "w:gz") as archive:
@@ -120,16 +120,16 @@ async def test_a_forged_cache_writes_no_file_and_is_ignored(job: Job) -> None:
     options = STEPS["actions/cache/restore"]["env"]
     restore = yaml.safe_load((STAND_INS / "actions/cache/restore/action.yml").read_text())
     script = restore["runs"]["steps"][0]["run"]
-    await job.run("bash", "-ec", script, HOME=str(job.folder), KEY=forged.name, **options)
+    await job.run("bash", "-ec", script, HOME=str(job.directory), KEY=forged.name, **options)
     assert await job.run("unpack", KEY=f"foretell-x-{hashlib.sha256().hexdigest()}") == {}
     assert victim.read_text() == "intact"
-    assert not (job.folder / "foretell").exists()
+    assert not (job.directory / "foretell").exists()
 
 
 async def test_the_cache_has_providers_and_public_charts_but_nothing_private(
     job: Job, real_tool
 ) -> None:
-    downloads, temporary = job.folder / "foretell-downloads", job.folder
+    downloads, temporary = job.directory / "foretell-downloads", job.directory
     for name in ("terraform/providers/a/provider", "charts/earlier.tgz", "fingerprints/a.json"):
         (downloads / name).parent.mkdir(parents=True)
         (downloads / name).write_text("" if "provider" in name else CANARY)

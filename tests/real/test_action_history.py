@@ -46,7 +46,7 @@ async def plan_claim(
             "FORETELL_VALIDATE_OBJECTS": "false",
             "GITHUB_REF": "refs/pull/7/merge",
             "GITHUB_SHA": branches.git("rev-parse", "HEAD"),
-            "ORIGIN_URL": branches.folder.as_uri(),
+            "ORIGIN_URL": branches.directory.as_uri(),
         }
         return await asyncio.to_thread(runner.run_workflow, workflow, variables)
 

@@ -50,7 +50,7 @@ OBJECT = "apiVersion: v1\nkind: {}\nmetadata:\n  name: {}\n{}\n"
 CANARY = "canary-of-the-chart"
 
 
-def make_pull_request(folder: Path, more_files: Mapping[str, str]) -> Branches:
+def make_pull_request(directory: Path, more_files: Mapping[str, str]) -> Branches:
     files = {
         "foretell.yaml": INVENTORY,
         "web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
@@ -62,7 +62,7 @@ def make_pull_request(folder: Path, more_files: Mapping[str, str]) -> Branches:
         "web/templates/secret.yaml": OBJECT.format("Secret", "web", f"stringData: {{a: {CANARY}}}"),
     }
     upstream = {"web/templates/other.yaml": OBJECT.format("ConfigMap", "upstream", "")}
-    return Branches(folder, files, changes, upstream)
+    return Branches(directory, files, changes, upstream)
 
 
 @pytest.fixture
@@ -90,7 +90,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
         async with serve_github(github) as address:
             variables = make_github_variables(address, event)
             variables["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"
-            variables["ORIGIN_URL"] = branches.folder.as_uri()
+            variables["ORIGIN_URL"] = branches.directory.as_uri()
 
             repository = {"repository": {"default_branch": "main"}}
             event.write_text(json.dumps(repository))

@@ -25,7 +25,7 @@ def env(real_tool: Callable[[str], Path], cache_with_opa: Path) -> Iterator[dict
         yield os.environ | {
             "PATH": os.pathsep.join([*map(str, tools), os.environ["PATH"]]),
             "FORETELL_CACHE_DIR": str(cache_with_opa),
-            "FORETELL_DATA_DIR": str(installation.data_folder),
+            "FORETELL_DATA_DIR": str(installation.data_directory),
         }
 
 

@@ -25,9 +25,9 @@ NEED_EXTRA = tuple(
 
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("dist")
-    subprocess.run(["make", "dist", f"DIST={folder}"], cwd=ROOT, check=True)
-    return folder
+    directory = tmp_path_factory.mktemp("dist")
+    subprocess.run(["make", "dist", f"DIST={directory}"], cwd=ROOT, check=True)
+    return directory
 
 
 def test_the_wheel_has_every_file_of_the_package(dist: Path) -> None:

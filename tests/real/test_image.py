@@ -53,8 +53,8 @@ def test_it_has_kustomize_and_ssh(image: Image) -> None:
 
 
 def test_it_has_no_tools_for_development(image: Image) -> None:
-    folders = ("opt/foretell/bin", "usr/local/bin", "usr/bin")
-    tools = {path.name for folder in folders for path in (image.root / folder).iterdir()}
+    directories = ("opt/foretell/bin", "usr/local/bin", "usr/bin")
+    tools = {path.name for directory in directories for path in (image.root / directory).iterdir()}
     assert tools & {"foretell", "pip", "uv", "gcc", "pytest", "mypy"} == {"foretell"}
 
 
@@ -85,10 +85,10 @@ def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:
 def mount_service_account(cluster: Cluster, namespace: str, root: Path) -> dict[str, str]:
     """Write the credentials that a kubelet gives to a pod, and return its variables."""
     context = load_context("", {"KUBECONFIG": str(cluster.log_in(namespace, "captf-runner"))})
-    folder = root / "var/run/secrets/kubernetes.io/serviceaccount"
-    folder.mkdir(parents=True)
-    (folder / "token").write_text(context.settings["token"])
-    shutil.copy(context.settings["certificate-authority"], folder / "ca.crt")
+    directory = root / "var/run/secrets/kubernetes.io/serviceaccount"
+    directory.mkdir(parents=True)
+    (directory / "token").write_text(context.settings["token"])
+    shutil.copy(context.settings["certificate-authority"], directory / "ca.crt")
     host, port = context.server.removeprefix("https://").split(":")
     return {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
 

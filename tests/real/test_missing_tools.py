@@ -31,8 +31,8 @@ def test_the_error_for_a_missing_tool_names_the_build_command() -> None:
 def test_a_missing_go_is_downloaded_with_its_standard_library(tmp_path: Path) -> None:
     go = build.find_go()
     environment = {"HOME": str(tmp_path)}
-    folder = subprocess.check_output([go, "list", "-f", "{{.Dir}}", "fmt"], env=environment)
-    assert Path(folder.decode().strip()).is_relative_to(tmp_path)
+    directory = subprocess.check_output([go, "list", "-f", "{{.Dir}}", "fmt"], env=environment)
+    assert Path(directory.decode().strip()).is_relative_to(tmp_path)
 
 
 @pytest.mark.usefixtures("empty_machine")
@@ -50,7 +50,7 @@ def test_only_tools_that_a_test_needs_are_built(monkeypatch, tmp_path: Path) -> 
     required = build.list_required()
     assert {"git", "postgres", "helm3", "helm4"} <= set(required)
     (tmp_path / "test_a.py").write_text('real_tool("git")')
-    monkeypatch.setattr(build, "TESTS_FOLDER", tmp_path)
+    monkeypatch.setattr(build, "TESTS_DIRECTORY", tmp_path)
     assert build.list_required() == ["git"]
 
 

@@ -10,14 +10,14 @@ import psycopg
 import pytest
 import yaml
 
-from tests.support.tools.build import TOOLS, TOOLS_FOLDER, FromGo, read_version
+from tests.support.tools.build import TOOLS, TOOLS_DIRECTORY, FromGo, read_version
 
 RealTool = Callable[[str], Path]
 PINNED = ["helm3", "helm4", "kubectl", "kustomize", "kube-apiserver", "argocd"]
 
 
 @pytest.mark.parametrize("name", PINNED)
-def test_pinned_tools_have_the_version_in_their_folders_name(
+def test_pinned_tools_have_the_version_in_their_directories_name(
     real_tool: RealTool, name: str
 ) -> None:
     real_tool(name)
@@ -30,7 +30,7 @@ def test_tool_versions_match_their_go_modules(name: str) -> None:
     assert isinstance(recipe, FromGo)
     required = re.findall(
         r"^(?:\t|require )(\S+) v(\S+)",
-        (TOOLS_FOLDER / recipe.folder / "go.mod").read_text(),
+        (TOOLS_DIRECTORY / recipe.directory / "go.mod").read_text(),
         re.MULTILINE,
     )
     versions = [
@@ -41,11 +41,11 @@ def test_tool_versions_match_their_go_modules(name: str) -> None:
 
 @pytest.fixture
 def chart(tmp_path: Path) -> Path:
-    folder = tmp_path / "shop"
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 0.1.0\n")
-    (folder / "values.yaml").write_text("replicas: 1\n")
-    (folder / "templates" / "web.yaml").write_text(
+    directory = tmp_path / "shop"
+    (directory / "templates").mkdir(parents=True)
+    (directory / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 0.1.0\n")
+    (directory / "values.yaml").write_text("replicas: 1\n")
+    (directory / "templates" / "web.yaml").write_text(
         "apiVersion: apps/v1\n"
         "kind: Deployment\n"
         "metadata:\n"
@@ -57,7 +57,7 @@ def chart(tmp_path: Path) -> Path:
         "spec:\n"
         "  replicas: {{ .Values.replicas }}\n"
     )
-    return folder
+    return directory
 
 
 @pytest.mark.parametrize("name", ["helm3", "helm4"])

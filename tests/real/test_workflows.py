@@ -52,12 +52,12 @@ def test_actionlint_accepts_all_workflows(real_tool: Callable[[str], Path], tmp_
     # As a local action, its inputs and outputs are checked too.
     (tmp_path / "action.yml").symlink_to(ROOT / "action.yml")
     (tmp_path / ".git").mkdir()
-    folder = tmp_path / ".github/workflows"
-    folder.mkdir(parents=True)
+    directory = tmp_path / ".github/workflows"
+    directory.mkdir(parents=True)
     for name, text in WORKFLOWS.items():
-        (folder / f"{name}.yml").write_text(re.sub(rf"\S*{ACTION_NAME}", "./", text))
+        (directory / f"{name}.yml").write_text(re.sub(rf"\S*{ACTION_NAME}", "./", text))
     for workflow in ROOT.glob(".github/workflows/*.yml"):
-        (folder / workflow.name).write_text(workflow.read_text())
+        (directory / workflow.name).write_text(workflow.read_text())
     process = subprocess.run([real_tool("actionlint")], cwd=tmp_path, capture_output=True)
     assert process.returncode == 0, (process.stdout + process.stderr).decode()
 

@@ -80,19 +80,19 @@ def commit_files(directory: Path, files: Files | None = None, *, tag: str | None
 class GitRepository:
     """A work tree. The first commit initializes it."""
 
-    folder: Path
+    directory: Path
 
     def git(self, *arguments: str) -> str:
-        return run_git(self.folder, *arguments)
+        return run_git(self.directory, *arguments)
 
     def write(self, name: str, text: str) -> None:
-        write_files(self.folder, {name: text})
+        write_files(self.directory, {name: text})
 
     def replace(self, name: str, old: str, new: str) -> None:
         """Replace text in a file, and fail if the file doesn't contain it."""
-        text = (self.folder / name).read_text()
+        text = (self.directory / name).read_text()
         assert old in text
         self.write(name, text.replace(old, new))
 
     def commit(self, files: Files | None = None) -> str:
-        return commit_files(self.folder, files)
+        return commit_files(self.directory, files)

@@ -41,14 +41,14 @@ _TYPES: dict[str, tuple[type, ...]] = {
 
 
 def load_published_schema(file_name: str, *, nulls_are_absent: bool = False) -> "OpenApiSchema":
-    """Return a schema from the folder in FORETELL_SCHEMAS. Skips the test if it isn't set.
+    """Return a schema from the directory in FORETELL_SCHEMAS. Skips the test if it isn't set.
 
     `nulls_are_absent` is for services in Go, which print an empty list or map as null.
     """
-    folder = os.environ.get(SCHEMAS_VARIABLE)
-    if not folder:
+    directory = os.environ.get(SCHEMAS_VARIABLE)
+    if not directory:
         pytest.skip(f"{SCHEMAS_VARIABLE} is not set: no published schema to check the fake against")
-    document = json.loads(Path(folder, file_name).read_text(encoding="utf-8"))
+    document = json.loads(Path(directory, file_name).read_text(encoding="utf-8"))
     return OpenApiSchema(document, nulls_are_absent)
 
 
@@ -109,8 +109,8 @@ class OpenApiSchema:
 
     def schema_problems(self, name: str, value: Any) -> list[str]:
         """Return the differences between a value and the schema with this name."""
-        folder = "definitions" if "definitions" in self.document else "components/schemas"
-        return list(self._check({"$ref": f"#/{folder}/{name}"}, value, name))
+        directory = "definitions" if "definitions" in self.document else "components/schemas"
+        return list(self._check({"$ref": f"#/{directory}/{name}"}, value, name))
 
     def _get_body_schema(self, response: Mapping[str, Any], media_type: str) -> Any:
         if "schema" in response:  # Swagger 2

@@ -23,10 +23,10 @@ def find_free_ports(count: int) -> list[int]:
 
 
 class Processes:
-    """Background processes that run in one folder and write their logs to it."""
+    """Background processes that run in one directory and write their logs to it."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self, name: str, argv: list[str], env: Mapping[str, str]) -> None:
@@ -36,7 +36,7 @@ class Processes:
         with self._get_log_path(name).open("ab") as log:
             self._running[name] = subprocess.Popen(
                 [*wrapper, *argv],
-                cwd=self._folder,
+                cwd=self._directory,
                 env={"GOGC": "400", **env},  # Go servers trade memory for less CPU time
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -79,7 +79,7 @@ class Processes:
         return self._get_log_path(name).read_text(errors="replace")[-4_000:]
 
     def _get_log_path(self, name: str) -> Path:
-        return self._folder / f"{name}.log"
+        return self._directory / f"{name}.log"
 
 
 def is_listening(port: int) -> bool:

@@ -36,8 +36,8 @@ from foretell.system.settings import PREFIX, Settings
 from foretell.text.durations import format_duration
 
 ROOT = Path(__file__).parents[2]
-FOLDER = ROOT / "docs" / "reference"
-PLAN_SCHEMA = FOLDER / "plan.schema.json"
+DIRECTORY = ROOT / "docs" / "reference"
+PLAN_SCHEMA = DIRECTORY / "plan.schema.json"
 MARKER = "<!-- `make reference` generates the rest of this page from the code. -->\n"
 SERVER_OPTIONS = ("--server", "--token")
 """Options of many commands, which the page explains once."""
@@ -242,7 +242,7 @@ PAGES: dict[str, Callable[[], Iterator[str]]] = {
 
 def generate_page(name: str) -> str:
     """Return the page with an up-to-date generated part."""
-    introduction, _ = (FOLDER / name).read_text().split(MARKER)
+    introduction, _ = (DIRECTORY / name).read_text().split(MARKER)
     return introduction + MARKER + "\n".join(PAGES[name]()) + "\n"
 
 
@@ -254,5 +254,5 @@ def generate_plan_schema() -> str:
 
 if __name__ == "__main__":
     for page in PAGES:
-        (FOLDER / page).write_text(generate_page(page))
+        (DIRECTORY / page).write_text(generate_page(page))
     PLAN_SCHEMA.write_text(generate_plan_schema())

@@ -26,18 +26,18 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Point each relative link at its page of the site, or else at its file on the forge."""
-    folder = posixpath.dirname(page.file.src_uri)
-    if folder == "adr":  # records are for contributors, and would crowd users' search results
+    directory = posixpath.dirname(page.file.src_uri)
+    if directory == "adr":  # records are for contributors, and would crowd users' search results
         page.meta["search"] = {"exclude": True}
     if boost := SEARCH_BOOSTS.get(page.file.src_uri):
         page.meta["search"] = {"boost": boost}
-    source_folder = "" if page.file.src_uri in TOP_PAGES else f"docs/{folder}"
+    source_directory = "" if page.file.src_uri in TOP_PAGES else f"docs/{directory}"
 
     def rewrite(link: re.Match[str]) -> str:
         text, target, anchor = link.groups("")
-        path = posixpath.normpath(posixpath.join(source_folder, target))
+        path = posixpath.normpath(posixpath.join(source_directory, target))
         if path.startswith("docs/") or path in TOP_PAGES:
-            return f"[{text}]({posixpath.relpath(path.removeprefix('docs/'), folder)}{anchor})"
+            return f"[{text}]({posixpath.relpath(path.removeprefix('docs/'), directory)}{anchor})"
         if "GITHUB_SHA" not in os.environ:  # only a workflow knows the repository's URL
             return text
         url = "{GITHUB_SERVER_URL}/{GITHUB_REPOSITORY}/blob/{GITHUB_SHA}".format_map(os.environ)

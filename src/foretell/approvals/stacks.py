@@ -69,7 +69,7 @@ _MAX_LISTED: Final = 15
 _LOCK_HINT: Final = (
     "The state is locked, by a running apply or by one that was killed. If none is running, "
     "import the resources that it created but didn't save, release the lock with `force-unlock ID` "
-    "in the stack's folder, and run the job again."
+    "in the stack's directory, and run the job again."
 )
 
 
@@ -204,8 +204,8 @@ class MergedRepository:
 
     async def _check_out(self, commit: str) -> RepositoryRevision:
         checkouts = CheckoutProvider(self.stack_runner.tools.settings)
-        folder = await checkouts.check_out(Checkout(str(self.root), commit))
-        return RepositoryRevision(commit[:12], folder, self.locator.find(folder))
+        directory = await checkouts.check_out(Checkout(str(self.root), commit))
+        return RepositoryRevision(commit[:12], directory, self.locator.find(directory))
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,19 +247,19 @@ class StackApplier:
         cli, unit_tools = environment.cli, environment.unit_tools
         rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets)
         masker = Masker(prepared.variables, rules, target.sensitive_outputs)
-        for name, text in stack.read_folder(stack.module).items():
+        for name, text in stack.read_directory(stack.module).items():
             if ".tfvars" in name:
                 masker.add_input_file(text)
         for name in stack.var_files:
             masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
         options = config.variable_options
-        folder = safe_join(self.repository.root, stack.module)
-        folder.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
+        directory = safe_join(self.repository.root, stack.module)
+        directory.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
         apply = ApprovedApply(
             "",
             config.plan_key.encode(),
             cli.path,
-            folder,
+            directory,
             stack,
             {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
             RunRequest(

@@ -81,7 +81,7 @@ def select_by_source(
 
 
 async def read_file_tree(clone: Path, revision: str) -> FileTree:
-    """Return a commit's file paths, and the content of files that can refer to other folders.
+    """Return a commit's file paths, and the content of files that can refer to other directories.
 
     For example, a `kustomization.yaml` can refer to `../base`.
     """

@@ -124,7 +124,7 @@ class CommandExit(Exception):
 def get_command_name(*, absolute: bool = False) -> str:
     """Return the command that runs this program: its name if it's on PATH, otherwise its path.
 
-    Set `absolute` if the command has to work in another folder.
+    Set `absolute` if the command has to work in another directory.
     """
     program, installed_path = sys.argv[0], shutil.which("foretell")
     if os.path.basename(program) != "foretell":

@@ -1,4 +1,4 @@
-"""`foretell render`: print the objects that a revision deploys, or write them to a folder."""
+"""`foretell render`: print the objects that a revision deploys, or write them to a directory."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -63,7 +63,7 @@ def render(
     ] = WORKTREE,
     output_dir: Annotated[
         Path | None,
-        typer.Option(metavar="FOLDER", help="Write each object to a file in a new folder."),
+        typer.Option(metavar="DIRECTORY", help="Write each object to a file in a new directory."),
     ] = None,
     show_secrets: Annotated[
         bool, typer.Option("--show-secrets", help="Don't mask secrets.")
@@ -139,16 +139,18 @@ def _matches(names: Sequence[str], name: str) -> bool:
     return not name or f"/{name}/" in f"/{'/'.join(names)}/"
 
 
-def _write_files(objects: Sequence[tuple[Sequence[str], dict[str, Any]]], folder: Path) -> None:
-    """Write to a new folder, so that no file of a deleted object stays."""
+def _write_files(objects: Sequence[tuple[Sequence[str], dict[str, Any]]], directory: Path) -> None:
+    """Write to a new directory, so that no file of a deleted object stays."""
     try:
-        folder.mkdir(mode=0o700, parents=True)
+        directory.mkdir(mode=0o700, parents=True)
         for names, value in objects:
             title = value["kind"], *map(value["metadata"].get, ("namespace", "name"))
             parts = (*names, "_".join(map(str, filter(None, title))))
-            path = folder.joinpath(*(quote(x, safe="")[:200].lstrip(".") for x in parts))
+            path = directory.joinpath(*(quote(x, safe="")[:200].lstrip(".") for x in parts))
             path.parent.mkdir(parents=True, exist_ok=True)
             with open(f"{path}.yaml", "a") as file:  # hooks can share a name
                 file.write(f"---\n{dump(value)}")
     except OSError as error:
-        raise InvalidRequest(f"--output-dir: cannot create {folder}: {error.strerror}") from error
+        raise InvalidRequest(
+            f"--output-dir: cannot create {directory}: {error.strerror}"
+        ) from error

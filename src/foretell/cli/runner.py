@@ -108,7 +108,7 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
         Path, typer.Option(metavar="PATH", help="The provider mirror.")
     ] = _IMAGE_ROOT / "providers",
     workdir: Annotated[
-        Path, typer.Option(metavar="PATH", help="An empty, writable folder.")
+        Path, typer.Option(metavar="PATH", help="An empty, writable directory.")
     ] = _IMAGE_ROOT / "work",
     config: Annotated[
         Path, typer.Option(metavar="PATH", help="The root module and inputs.")

@@ -133,7 +133,8 @@ def read_plan(source: str, executable: str = "") -> ParsedPlan:
     """Read a plan from a file, or from standard input for "-".
 
     A binary plan file is read with `executable`, by default terraform or tofu. `terraform init`
-    must have run in the current folder or in the plan's folder. Raises InvalidRequest on failure.
+    must have run in the current directory or in the plan's directory. Raises InvalidRequest on
+    failure.
     """
     content = sys.stdin.buffer.read() if source == "-" else read_file(Path(source), "plan")
     if not content.startswith(BINARY_PLAN):
@@ -181,17 +182,17 @@ def _read_binary_plan(path: Path, executable: str) -> bytes:
 
 def _make_driver(plan: Path, executable: str) -> Terraform:
     env = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
-    if Path(executable).name != executable:  # a relative path would break in another folder
+    if Path(executable).name != executable:  # a relative path would break in another directory
         executable = str(Path(executable).absolute())
     limits = make_read_only_limits(_SHOW_TIMEOUT)
-    return Terraform((executable,), _find_initialized_folder(plan), env, limits)
+    return Terraform((executable,), _find_initialized_directory(plan), env, limits)
 
 
-def _find_initialized_folder(plan: Path) -> Path:
-    """Return the folder where `terraform init` ran: the current folder, or the plan file's."""
-    current, plan_folder = Path.cwd(), plan.absolute().parent
-    if (plan_folder / ".terraform").exists() and not (current / ".terraform").exists():
-        return plan_folder
+def _find_initialized_directory(plan: Path) -> Path:
+    """Return the directory where `terraform init` ran: the current one, or the plan file's."""
+    current, plan_directory = Path.cwd(), plan.absolute().parent
+    if (plan_directory / ".terraform").exists() and not (current / ".terraform").exists():
+        return plan_directory
     return current
 
 

@@ -102,7 +102,7 @@ class RepositoryAliases:
             yield from ((file, item) for item in own if not item.is_pinned)
 
     def _has_manifests(self, file: str, item: GitOpsObject) -> bool:
-        """The top folder doesn't count, because every repository has one."""
+        """The top directory doesn't count, because every repository has one."""
         paths = self._layout.find_deployed_paths(file, item) - {""}
         names = (name for path in paths for name in self._layout.files.list_files(path))
         return any(name in self._base.files and name.endswith(_MANIFESTS) for name in names)

@@ -48,7 +48,7 @@ class AppList:
                 self.unused_patterns.append(pattern)
 
     def _find_sources(self, pattern: str) -> list[str]:
-        """Return the paths of a line. A helmfile's folder stands for that helmfile."""
+        """Return the paths of a line. A helmfile's directory stands for that helmfile."""
         layout, sources = self._layout, []
         for path in sorted(layout.files.expand([pattern])):
             helmfiles = [root for root in layout.helmfiles.roots if posixpath.dirname(root) == path]
@@ -64,22 +64,22 @@ class AppList:
         return layout.is_package(path) or not files.isdisjoint(layout.files.list_files(path))
 
     def is_undeployed(self, path: str) -> bool:
-        """Return whether a line says that this path, or a folder around it, isn't deployed."""
+        """Return whether a line says that this path, or a directory around it, isn't deployed."""
         return path not in self.deployed and matches_any(path, self._undeployed)
 
-    def is_left_out_of_folder(self, path: str) -> bool:
-        """Like `is_undeployed`, unless a closer line deploys a folder around this path."""
-        deployed = [folder for folder in list_parents(path) if folder in self.deployed]
+    def is_left_out_of_directory(self, path: str) -> bool:
+        """Like `is_undeployed`, unless a closer line deploys a directory around this path."""
+        deployed = [directory for directory in list_parents(path) if directory in self.deployed]
         closer = [x for x in self._undeployed if not any(matches_any(y, [x]) for y in deployed)]
         return path not in self.deployed and matches_any(path, closer)
 
     def is_deployed(self, path: str) -> bool:
-        """Return whether a line deploys this source, or the plain folder that has this manifest."""
+        """Return whether a line deploys this source, or the plain directory with this manifest."""
         if path in self.deployed:
             return True
-        folders = (folder for folder in list_parents(path) if folder in self.deployed)
+        directories = (directory for directory in list_parents(path) if directory in self.deployed)
         is_file = path in self._layout.files.files and path not in self._layout.helmfiles.paths
-        return is_file and not all(map(self._layout.is_package, folders))
+        return is_file and not all(map(self._layout.is_package, directories))
 
     def is_listed(self, path: str) -> bool:
         """Return whether a line says what this path is."""

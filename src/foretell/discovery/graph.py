@@ -13,7 +13,7 @@ from functools import cached_property
 from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import GitOpsObject
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, list_parents
 
 ValuesFiles = Mapping[str, Sequence[str]]
@@ -117,13 +117,13 @@ class SourceGraph:
         return deployers
 
     def is_unlisted(self, file: str) -> bool:
-        """Return whether a file is in the folder of a kustomization, but nothing reads it."""
-        is_near = any(folder in self.layout.kustomizations for folder in list_parents(file))
+        """Return whether a file is in the directory of a kustomization, but nothing reads it."""
+        is_near = any(directory in self.layout.kustomizations for directory in list_parents(file))
         return is_near and not self.list_readers(file)
 
     def list_readers(self, path: str) -> list[str]:
         """Return the kustomizations, charts and programs that read a path directly."""
-        chart = self.layout.find_chart(path)  # Helm reads every file in its folder
+        chart = self.layout.find_chart(path)  # Helm reads every file in its directory
         return [*self._readers.get(path, ()), *([] if chart is None else [chart])]
 
     @cached_property
@@ -135,31 +135,35 @@ class SourceGraph:
         return readers
 
     def find_flux_clusters(self) -> list[str]:
-        """Return the folders that Flux is bootstrapped with, which deploy themselves."""
-        layout, folders = self.layout, set[str]()
+        """Return the directories that Flux is bootstrapped with, which deploy themselves."""
+        layout, directories = self.layout, set[str]()
         for file in layout.files.files:
             if f"/{file}".endswith(f"/{FLUX_SYSTEM}/gotk-sync.yaml") and not is_skipped(file):
-                folders.add(posixpath.dirname(posixpath.dirname(file)))
+                directories.add(posixpath.dirname(posixpath.dirname(file)))
         for file, objects in layout.gitops_objects.items():
             if not is_skipped(file) and layout.find_chart(file) is None:
                 for item in objects:
-                    folders.update(self._list_synced_folders(file, item))
-        bases = {part for folder in folders for part in self.list_parts(folder) - {folder}}
-        return sorted(folders - bases)
+                    directories.update(self._list_synced_directories(file, item))
+        bases = {
+            part for directory in directories for part in self.list_parts(directory) - {directory}
+        }
+        return sorted(directories - bases)
 
-    def find_own_folder(self, path: str) -> str | None:
-        """Return the folder with which a file's Flux Kustomization deploys that very file."""
+    def find_own_directory(self, path: str) -> str | None:
+        """Return the directory with which a file's Flux Kustomization deploys that very file."""
         objects = self.layout.gitops_objects.get(path, ())
-        folders = (
-            folder
+        directories = (
+            directory
             for item in objects
             if item.kind == "Kustomization" and self._aliases.may_use_this_repository(item)
-            for folder in sorted(self.layout.find_deployed_paths(path, item))
+            for directory in sorted(self.layout.find_deployed_paths(path, item))
         )
-        return next((folder for folder in folders if path in self.list_parts(folder)), None)
+        return next(
+            (directory for directory in directories if path in self.list_parts(directory)), None
+        )
 
-    def _list_synced_folders(self, file: str, item: GitOpsObject) -> list[str]:
-        """Return the folders of a cluster, if this is the object that Flux starts from."""
+    def _list_synced_directories(self, file: str, item: GitOpsObject) -> list[str]:
+        """Return the directories of a cluster, if this is the object that Flux starts from."""
         if item.kind == "FluxInstance":
             return list(self.layout.find_deployed_paths(file, item))
         if (item.kind, item.name) == ("Kustomization", FLUX_SYSTEM):

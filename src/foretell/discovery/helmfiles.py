@@ -15,14 +15,14 @@ _RELEASES_KEY = re.compile(r"(?m)^(releases|helmfiles|bases):")
 _KEY = re.compile(r"(?m)^( ++)[\"']?(\w[\w.-]*+)[\"']?:")
 _FLOW_TOKEN = re.compile(r"[{}]|(?<![\w.-])(\w[\w.-]*+)[\"']?:")
 _TEMPLATE_LINE = re.compile(r"(?m)^[ *]++$")
-_FOLDER = "helmfile.d"
+_DIRECTORY = "helmfile.d"
 
 
 class Helmfiles:
     """The helmfiles of all revisions.
 
     `paths` has the patterns of the charts, values and manifests of each. `roots` are the files and
-    `helmfile.d` folders that no other helmfile includes.
+    `helmfile.d` directories that no other helmfile includes.
     """
 
     def __init__(self, files: RepositoryFiles, is_skipped: Callable[[str], bool]) -> None:
@@ -99,8 +99,8 @@ def read_helmfile_names(root: str) -> PathNames:
 
 
 def _find_root(file: str) -> str:
-    folder = posixpath.dirname(file)
-    return folder if posixpath.basename(folder) == _FOLDER else file
+    directory = posixpath.dirname(file)
+    return directory if posixpath.basename(directory) == _DIRECTORY else file
 
 
 def _list_sections(keys: str, text: str) -> list[str]:

@@ -118,16 +118,16 @@ def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
 def list_stack_ambiguities(target: DiscoveredTarget, settings: DiscoveryModel) -> Iterator[str]:
     """Yield the reasons not to plan a Terraform target, each with what to do about it."""
     config = _merge_overrides(target, settings).get("jobAgentConfig", {})
-    folder = target.path or "the top folder"
+    directory = target.path or "the top directory"
     for ambiguity in target.variant.ambiguities:
         if config.keys().isdisjoint(ambiguity.keys):
             suggestion = _explain_how_to_resolve(target, settings)
-            yield f"Foretell can't tell how to plan {folder}. {ambiguity.text} {suggestion}"
+            yield f"Foretell can't tell how to plan {directory}. {ambiguity.text} {suggestion}"
     if is_denied_credentials(target, settings):
         yield (
-            f"{folder} would get the credentials of {target.environment}, but the target branch "
-            "doesn't have this folder in that environment. So it's planned only after the merge. "
-            "To allow it now, first add a glob for it to `discovery.stacks.paths` there."
+            f"{directory} would get the credentials of {target.environment}, but the target branch "
+            "doesn't have this directory in that environment. So it's planned only after the "
+            "merge. To allow it now, first add a glob for it to `discovery.stacks.paths` there."
         )
 
 
@@ -143,7 +143,7 @@ def _ask_if_stack_exists(target: DiscoveredTarget, settings: DiscoveryModel) -> 
     if not target.variant.is_guess:
         return ""
     name = target.variant.name or target.variant.workspace
-    stack = f"{target.path or 'the top folder'}{f' ({name})' if name else ''}"
+    stack = f"{target.path or 'the top directory'}{f' ({name})' if name else ''}"
     return (
         f"Does the stack {stack} exist? Foretell guessed so, but found no state for it, and a "
         f"guess never creates anything. {_explain_how_to_resolve(target, settings)}"

@@ -17,8 +17,8 @@ from foretell.discovery.references import (
 )
 from foretell.discovery.units import TerragruntUnits
 from foretell.kubernetes.renderers import list_file_renderers
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.terraform.graph.configuration import marks_root_module
 from foretell.text.paths import join, list_parents
@@ -46,15 +46,15 @@ class RepositoryLayout:
 
     `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
     `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
-    deploys. `root_modules` are Terraform folders.
+    deploys. `root_modules` are Terraform directories.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
         self.files = files
         self.charts: dict[str, str] = {}
-        """The text of Chart.yaml, by folder."""
+        """The text of Chart.yaml, by directory."""
         self.kustomizations: dict[str, str] = {}
-        """The path of the kustomization file, by folder."""
+        """The path of the kustomization file, by directory."""
         self.manifests: list[str] = []
         self.data_files: list[str] = []
         self.gitops_objects: dict[str, list[GitOpsObject]] = {}
@@ -64,14 +64,14 @@ class RepositoryLayout:
         self.components: set[str] = set()
         self.cluster_secrets: set[str] = set()
         self._included: dict[str, dict[str, set[int]]] = {}
-        self._mentioned_folders: dict[str, set[str]] = {}
+        self._mentioned_directories: dict[str, set[str]] = {}
         paths = sorted(files.files)
         for path in paths:
-            folder, _, name = path.rpartition("/")
+            directory, _, name = path.rpartition("/")
             if name == "Chart.yaml":
-                self.charts[folder] = files.read(path)
+                self.charts[directory] = files.read(path)
             elif name in KUSTOMIZATION_FILES:
-                self._add_kustomization(folder, path)
+                self._add_kustomization(directory, path)
         self.programs = self._find_programs(paths)
         """The sources that other renderers recognize, each with the files that it reads."""
         for path in paths:
@@ -91,21 +91,21 @@ class RepositoryLayout:
                 self.gitops_objects[path] = objects
         return programs
 
-    def _add_kustomization(self, folder: str, file: str) -> None:
-        self.kustomizations[folder] = file
-        revisions_by_path = self._included.setdefault(folder, {})
+    def _add_kustomization(self, directory: str, file: str) -> None:
+        self.kustomizations[directory] = file
+        revisions_by_path = self._included.setdefault(directory, {})
         paths_by_content: dict[bytes, list[str]] = {}
         for position, revision in enumerate(self.files.revisions):
             content = revision.read(file) or b""
             if content not in paths_by_content:
                 text = content.decode(errors="replace")
                 paths_by_content[content] = [
-                    join(folder, name) for name in find_included_paths(text)
+                    join(directory, name) for name in find_included_paths(text)
                 ]
                 if has_field(text, "kind", "Component"):
-                    self.components.add(folder)
+                    self.components.add(directory)
             for path in paths_by_content[content]:
-                if path in self.files.paths and path != folder:
+                if path in self.files.paths and path != directory:
                     revisions_by_path.setdefault(path, set()).add(position)
 
     def _add_yaml_file(self, path: str) -> None:
@@ -119,7 +119,7 @@ class RepositoryLayout:
         if not (api_version := _API_VERSION.search(text)):
             self.data_files.append(path)
         elif (
-            not any(self.is_package(folder) for folder in list_parents(path))
+            not any(self.is_package(directory) for directory in list_parents(path))
             and not _NOT_KUBERNETES.match(api_version[1])
             and _METADATA.search(text)
             and not _TEMPLATE_LINE.search(text)
@@ -127,20 +127,22 @@ class RepositoryLayout:
         ):
             self.manifests.append(path)
 
-    def is_package(self, folder: str) -> bool:
-        """Return whether the folder is a chart or a kustomization."""
-        return folder in self.charts or folder in self.kustomizations
+    def is_package(self, directory: str) -> bool:
+        """Return whether the directory is a chart or a kustomization."""
+        return directory in self.charts or directory in self.kustomizations
 
     def find_chart(self, path: str) -> str | None:
         """Return the innermost chart that contains a path."""
-        return next((folder for folder in list_parents(path) if folder in self.charts), None)
+        return next(
+            (directory for directory in list_parents(path) if directory in self.charts), None
+        )
 
     def find_deployed_paths(
         self, file: str, item: GitOpsObject, values_files: Sequence[str] = ()
     ) -> set[str]:
         """Return the existing paths that an object in `file` may deploy.
 
-        If a template computes its path, that is every folder which the file, the values in its
+        If a template computes its path, that is every directory which the file, the values in its
         chart or `values_files` mention.
         """
         files = self.files
@@ -153,7 +155,7 @@ class RepositoryLayout:
             chart = self.find_chart(file)
             own_values = [] if chart is None else files.find(join(chart, "values*.y*ml"))
             for source in {file, *own_values, *values_files}:
-                paths |= self._find_mentioned_folders(source)
+                paths |= self._find_mentioned_directories(source)
         return {path for path in paths if path or self.is_package(path)}
 
     @cached_property
@@ -161,15 +163,15 @@ class RepositoryLayout:
         """The paths that can be values files or components."""
         return {*self.data_files, *self.components}
 
-    def _find_mentioned_folders(self, file: str) -> set[str]:
-        if file not in self._mentioned_folders:
+    def _find_mentioned_directories(self, file: str) -> set[str]:
+        if file not in self._mentioned_directories:
             words = find_words(self.files.read(file))
             paths = {path for word in words for path in self.files.find(word)}
-            self._mentioned_folders[file] = paths - self.files.files
-        return self._mentioned_folders[file]
+            self._mentioned_directories[file] = paths - self.files.files
+        return self._mentioned_directories[file]
 
     def list_parts(self, path: str) -> Iterator[str]:
-        """Yield the files and folders that are rendered as a part of this folder."""
+        """Yield the files and directories that are rendered as a part of this directory."""
         if path in self.kustomizations:
             yield self.kustomizations[path]
             yield from self._included[path]
@@ -186,7 +188,7 @@ class RepositoryLayout:
 
     def _is_tanka_chart(self, chart: str) -> bool:
         files = self.files.files
-        return any(join(folder, "chartfile.yaml") in files for folder in list_parents(chart))
+        return any(join(directory, "chartfile.yaml") in files for directory in list_parents(chart))
 
     def find_included_paths(self) -> set[str]:
         """Return the bases, patches, chart dependencies and files that programs import.
@@ -198,8 +200,8 @@ class RepositoryLayout:
         paths |= set[str]().union(*self.programs.values()) - self.programs.keys()
         paths |= set(filter(self._is_tanka_chart, self.charts))
         revisions_by_path: dict[str, set[int]] = {}
-        for folder, included in self._included.items():
-            if not is_skipped(self.kustomizations[folder]):
+        for directory, included in self._included.items():
+            if not is_skipped(self.kustomizations[directory]):
                 for path, revisions in included.items():
                     revisions_by_path.setdefault(path, set()).update(revisions)
         return paths | {
@@ -211,5 +213,5 @@ class RepositoryLayout:
 
 
 def is_skipped(file: str) -> bool:
-    """Return whether a file is hidden, or in a folder for things like tests and examples."""
+    """Return whether a file is hidden, or in a directory for things like tests and examples."""
     return bool(_SKIPPED_PATH.search(file))

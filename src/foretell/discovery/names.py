@@ -1,4 +1,4 @@
-"""Name deployments, environments and clusters after the repository's folders and files."""
+"""Name deployments, environments and clusters after the repository's directories and files."""
 
 import re
 from dataclasses import dataclass
@@ -6,16 +6,18 @@ from hashlib import sha256
 
 from foretell.text.stages import STAGES
 
-_ENVIRONMENTS_FOLDER = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
+_ENVIRONMENTS_DIRECTORY = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
 _STAGE = re.compile("|".join(STAGES))
 _STAGE_AND_REGION = re.compile(
     rf"({_STAGE.pattern})([-_.]([a-z]{{0,4}}|(north|south)(east|west)?|central|europe)\d*)*"
 )
 _REGION = re.compile(r"(?=.*?(?:north|south|east|west|central))[a-z-]++\d")
-_GENERIC_FOLDER = re.compile(
+_GENERIC_DIRECTORY = re.compile(
     r"apps|base|charts?|components|deploy|helm|k8s|kubernetes|kustomize|manifests|flux-system"
 )
-_STACKS_FOLDERS = re.compile(r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+")
+_STACKS_DIRECTORIES = re.compile(
+    r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+"
+)
 _SHARED = re.compile(r"_?(bases?|common|components|defaults?|global|shared)")
 _EXTENSION = re.compile(r"\.ya?ml$")
 _VALUES_FILE = re.compile(r"values[-._](.+)|(.+)[-._]values")
@@ -45,33 +47,33 @@ def read_names(path: str) -> PathNames:
     return PathNames(after, parts[position])
 
 
-def read_unit_names(folder: str) -> PathNames:
+def read_unit_names(directory: str) -> PathNames:
     """Split the path of a Terragrunt unit, such as `live/prod/eu-west-1/vpc`, into its names."""
-    parts = folder.split("/")
+    parts = directory.split("/")
     position = _find_environment(parts, is_file=False)
     if position is None or position == len(parts) - 1:
-        return read_names(folder)
+        return read_names(directory)
     regions = [part for part in parts if _REGION.fullmatch(part)]
     names = [part for part in parts[position + 1 :] if part not in regions] or parts[-1:]
     return PathNames("-".join(names), parts[position], "-".join(regions))
 
 
-def read_stack_names(folder: str) -> PathNames:
+def read_stack_names(directory: str) -> PathNames:
     """Split the path of a root module, such as `live/dev/dns` or `dns/dev/eu`, into its names."""
-    path = _STACKS_FOLDERS.sub("", folder)
+    path = _STACKS_DIRECTORIES.sub("", directory)
     names = read_names(path)
-    if path == folder or not (names.deployment or names.cluster):
-        return read_names(folder)
+    if path == directory or not (names.deployment or names.cluster):
+        return read_names(directory)
     return (
         read_unit_names(path) if _find_environment(path.split("/"), is_file=False) == 0 else names
     )
 
 
 def _find_environment(parts: list[str], *, is_file: bool) -> int | None:
-    """Return the position of the name that follows a folder such as `overlays`, or of a stage."""
+    """Return the position of the name after a directory such as `overlays`, or of a stage."""
     for position, name in enumerate(parts[1:], 1):
-        is_listed = _ENVIRONMENTS_FOLDER.fullmatch(parts[position - 1])
-        if is_listed and not _ENVIRONMENTS_FOLDER.fullmatch(name):
+        is_listed = _ENVIRONMENTS_DIRECTORY.fullmatch(parts[position - 1])
+        if is_listed and not _ENVIRONMENTS_DIRECTORY.fullmatch(name):
             return position
     for position, name in reversed(list(enumerate(parts))):
         # `prod-eu` is an environment, but `test-job.yaml` and `dev-console` aren't.
@@ -86,10 +88,10 @@ def _join_specific(parts: list[str]) -> str:
 
 
 def is_generic(name: str) -> bool:
-    """Return whether a folder's name, such as `deploy`, says nothing about what is in it."""
-    if _ENVIRONMENTS_FOLDER.fullmatch(name) or _GENERIC_FOLDER.fullmatch(name):
+    """Return whether a directory's name, such as `deploy`, says nothing about what is in it."""
+    if _ENVIRONMENTS_DIRECTORY.fullmatch(name) or _GENERIC_DIRECTORY.fullmatch(name):
         return True
-    return all(_GENERIC_FOLDER.fullmatch(word) for word in re.split("[-_]", name))
+    return all(_GENERIC_DIRECTORY.fullmatch(word) for word in re.split("[-_]", name))
 
 
 def read_values_environment(file: str) -> str:
@@ -98,14 +100,14 @@ def read_values_environment(file: str) -> str:
     return match[1] or match[2] if match else read_names(file).environment
 
 
-def read_chart_name(folder: str) -> str:
+def read_chart_name(directory: str) -> str:
     """Return the last name in a chart's path that isn't generic, as in `web/deploy/chart`."""
-    return next((name for name in reversed(folder.split("/")) if not is_generic(name)), "")
+    return next((name for name in reversed(directory.split("/")) if not is_generic(name)), "")
 
 
-def is_in_environments_folder(path: str) -> bool:
-    """Return whether the path is in a folder such as `envs` or `overlays`."""
-    return any(map(_ENVIRONMENTS_FOLDER.fullmatch, path.split("/")[:-1]))
+def is_in_environments_directory(path: str) -> bool:
+    """Return whether the path is in a directory such as `envs` or `overlays`."""
+    return any(map(_ENVIRONMENTS_DIRECTORY.fullmatch, path.split("/")[:-1]))
 
 
 def is_stage(name: str) -> bool:

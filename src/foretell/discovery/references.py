@@ -136,13 +136,13 @@ def _read_object(kind: str, document: str) -> GitOpsObject:
     )
 
 
-def _find_values_files_and_components(document: str, folders: list[str]) -> Iterator[str]:
+def _find_values_files_and_components(document: str, directories: list[str]) -> Iterator[str]:
     for item in _LIST_ITEM.findall(document):
         if item.startswith("$"):  # a file of another source of the Application
             yield item.partition("/")[2]
         elif item.startswith("../") or item.endswith((".yaml", ".yml")):
             yield item.lstrip("/")
-            yield from (f"{folder}/{item}" for folder in folders)
+            yield from (f"{directory}/{item}" for directory in directories)
 
 
 def _find_name(key: str, document: str) -> str:

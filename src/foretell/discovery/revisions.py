@@ -60,11 +60,11 @@ from foretell.text.stages import rank_stage
 class RepositoryRevision:
     """The checkout of a revision. `name` is for messages.
 
-    `inventory` is the path of its inventory file or folder, or None if it has none.
+    `inventory` is the path of its inventory file or directory, or None if it has none.
     """
 
     name: str
-    folder: Path
+    directory: Path
     inventory: Path | None = None
 
 
@@ -72,18 +72,18 @@ class RepositoryRevision:
 class RepositoryOrigin:
     """The URL and the default branch of a repository, each "" if unknown.
 
-    `folder_name` names a repository that has no URL.
+    `directory_name` names a repository that has no URL.
     """
 
     url: str = ""
     branch: str = ""
-    folder_name: str = "repository"
+    directory_name: str = "repository"
 
     @property
     def name(self) -> str:
-        """Return the last part of the URL, or else the folder's name."""
+        """Return the last part of the URL, or else the directory's name."""
         url = parse_url(self.url)
-        return (posixpath.basename(url.repository) if url else "") or self.folder_name
+        return (posixpath.basename(url.repository) if url else "") or self.directory_name
 
     def choose_branch(self, settings: DiscoveryModel) -> str | None:
         """Return the branch that changes are merged into, or None for `main` and `master`."""
@@ -98,7 +98,7 @@ class RevisionInventories:
     and what seems wrong with it. `assumptions` has an entry for each resource that lacks a deployer
     or values, by identifier.
     `newcomers` are the identifiers of the stacks that get no credentials of their
-    environment, because the base doesn't have their folders in it.
+    environment, because the base doesn't have their directories in it.
     """
 
     base: LoadedInventory
@@ -203,14 +203,14 @@ def read_inventories(
             notes.append(
                 f"{head.name} lists no deployments, so both sides use those of {base.name}"
             )
-        inventories = pair_listed_inventories(current, proposed, base.folder, head.folder)
+        inventories = pair_listed_inventories(current, proposed, base.directory, head.directory)
         return replace(inventories, notes=tuple(notes))
     if proposed.inventory.agents:
         notes.append("warning: `jobAgents` has no effect without `deployments`")
     settings = (proposed if uses_head_settings else current).discovery
     if differ_in_more_than_stacks(settings, proposed.discovery):
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
-    files = open_checkouts(base.folder, head.folder)
+    files = open_checkouts(base.directory, head.directory)
     inventories = RevisionInventories(current, proposed, notes=tuple(notes))
     lists = current.discovery.stacks, proposed.discovery.stacks
     app_lists = current.discovery.apps, proposed.discovery.apps
@@ -324,7 +324,9 @@ class DiscoveredRepository:
 
     def format_stack_list(self) -> list[str]:
         """Return the lines below `stacks:` for the stacks of the first revision, or else []."""
-        stacks = {folder: found[0] for folder, found in self.stacks.stacks.items() if found.get(0)}
+        stacks = {
+            directory: found[0] for directory, found in self.stacks.stacks.items() if found.get(0)
+        }
         return format_stack_list(stacks) if stacks else []
 
     def list_warnings(self) -> Iterator[str]:
@@ -337,14 +339,14 @@ class DiscoveredRepository:
         yield from (f"warning: {problem}" for problem in self.list_missing_paths())
 
     def list_missing_paths(self) -> list[str]:
-        """Return a sentence for each folder and file that a list names, and that doesn't exist."""
+        """Return a sentence for each listed directory or file that doesn't exist."""
         problems = list(self.stacks.list_missing_paths())
         for pattern in self.found.apps.unused_patterns:
             problems.append(f"discovery.apps.paths: {pattern} has nothing to deploy")
         paths = {path for target in self.targets if target.is_declared for path in target.files}
-        for path in sorted(paths - self.stacks.folders.files.files):
+        for path in sorted(paths - self.stacks.directories.files.files):
             problems.append(
-                f"discovery.apps: {path} doesn't exist. A path starts in the chart's folder, or "
+                f"discovery.apps: {path} doesn't exist. A path starts in the chart's directory, or "
                 "with a leading / at the top of the repository"
             )
         return list(dict.fromkeys(problems))
@@ -392,8 +394,8 @@ class DiscoveredRepository:
 
     def _list_inputs(self, stacks: Sequence[DiscoveredTarget]) -> tuple[str, ...]:
         paths: set[str] = set()
-        for folder in {target.path for target in stacks}:
-            paths |= self.stacks.folders.list_inputs(folder)
+        for directory in {target.path for target in stacks}:
+            paths |= self.stacks.directories.list_inputs(directory)
         for target in stacks:
             paths.update(target.variant.files)
         return tuple(sorted(paths))
@@ -450,7 +452,7 @@ def list_load_warnings(loaded: LoadedInventory, revision: RepositoryRevision) ->
 
 def _make_relative(problem: object, revision: RepositoryRevision) -> str:
     """Return the message with paths relative to the repository."""
-    return str(problem).replace(f"{revision.folder}/", "")
+    return str(problem).replace(f"{revision.directory}/", "")
 
 
 def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list[str]:
@@ -463,11 +465,11 @@ def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list
 
 
 def _borrow_deployments(
-    listed: LoadedInventory, listed_folder: Path, own: LoadedInventory, own_folder: Path
+    listed: LoadedInventory, listed_directory: Path, own: LoadedInventory, own_directory: Path
 ) -> LoadedInventory:
     """Return `listed` for another revision, whose inventory `own` keeps policies and approvers.
 
-    Leaves out the deployments that use a path which exists in `listed_folder`, but not there.
+    Leaves out the deployments that use a path which exists in `listed_directory`, but not there.
     """
     inventory = listed.inventory
 
@@ -475,8 +477,8 @@ def _borrow_deployments(
         configs = [
             merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
         ]
-        paths = (text for text in find_strings(configs) if os.path.exists(listed_folder / text))
-        return all(os.path.exists(own_folder / path) for path in paths)
+        paths = (text for text in find_strings(configs) if os.path.exists(listed_directory / text))
+        return all(os.path.exists(own_directory / path) for path in paths)
 
     deployments = tuple(filter(has_its_paths, inventory.deployments))
     policies = own.inventory.policies

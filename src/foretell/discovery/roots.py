@@ -1,4 +1,4 @@
-"""Find the roots: the charts, folders and files that are deployed, but not by one another.
+"""Find the roots: the charts, directories and files that are deployed, but not by one another.
 
 What a Flux, Argo CD or helmfile object refers to belongs to that object, even if the reference
 exists in only one of the revisions. So it's never planned on its own, with the wrong values.
@@ -33,7 +33,7 @@ class Roots:
         self.included = layout.find_included_paths()
         self.ambiguities: list[Ambiguity] = []
         self._deployers: list[tuple[str, Reach]] = []
-        self._flux_folders: set[str] = set()
+        self._flux_directories: set[str] = set()
         self._clusters = graph.find_flux_clusters()
         for cluster in self._clusters:
             self._add_root(cluster, graph.find_reach(cluster))
@@ -48,9 +48,9 @@ class Roots:
     def _list_candidates(self) -> Iterator[str]:
         layout, clusters = self._layout, set(self._clusters)
         overlays = {
-            folder: file
-            for folder, file in layout.kustomizations.items()
-            if folder not in layout.components and layout.find_chart(folder) is None
+            directory: file
+            for directory, file in layout.kustomizations.items()
+            if directory not in layout.components and layout.find_chart(directory) is None
         }
         files_by_path = {
             **{chart: posixpath.join(chart, "Chart.yaml") for chart in self._values_files},
@@ -69,9 +69,9 @@ class Roots:
             return not is_included_overlay(self._graph, path)
         if path in self._layout.kustomizations:
             return False
-        # An included folder without a kustomization, such as a chart, includes all of its files.
-        folders = (folder for folder in list_parents(path) if folder in self.included)
-        return any(folder not in self._layout.kustomizations for folder in folders)
+        # An included directory without a kustomization, such as a chart, includes all of its files.
+        directories = (directory for directory in list_parents(path) if directory in self.included)
+        return any(directory not in self._layout.kustomizations for directory in directories)
 
     def _consider_root(self, path: str, reach: Reach) -> None:
         """Make a path with Flux, Argo CD or helmfile objects a root, unless another deploys it."""
@@ -81,7 +81,7 @@ class Roots:
             self._add_deployer(path, reach)
         elif self._only_installs_roots(path, reach):
             self.ambiguities.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
-        elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_folders):
+        elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_directories):
             self._add_deployer(path, reach)
             self.ambiguities.append(ask_if_deployed(path, "no Flux object refers to it"))
         elif self._lacks_values(path):
@@ -112,7 +112,7 @@ class Roots:
     def _only_installs_roots(self, path: str, reach: Reach) -> bool:
         """Return whether the path only installs something that is a better root.
 
-        That is the folder of a Flux cluster, or an app-of-apps chart with a values file for each
+        That is the directory of a Flux cluster, or an app-of-apps chart with a values file for each
         environment. Planning the installer instead would need the environment's name, which it
         gets from outside the repository.
         """
@@ -121,10 +121,10 @@ class Roots:
         if path not in self._layout.charts or self._values_files.get(path):
             return False
         files = self._layout.files.files
-        folders = [item for item in self._graph.list_deployed(path) if item not in files]
-        return bool(folders) and all(
-            self._values_files.get(folder) and self._graph.list_deployed(folder)
-            for folder in folders
+        directories = [item for item in self._graph.list_deployed(path) if item not in files]
+        return bool(directories) and all(
+            self._values_files.get(directory) and self._graph.list_deployed(directory)
+            for directory in directories
         )
 
     def _lacks_values(self, path: str) -> bool:
@@ -145,10 +145,10 @@ class Roots:
         """Record what a path deploys, and make the path itself a root."""
         self._add_deployer(path, reach)
         if path not in self._layout.helmfiles.paths:
-            self.paths.append(self._graph.find_own_folder(path) or path)
+            self.paths.append(self._graph.find_own_directory(path) or path)
         kinds = {item.kind for item in self._graph.list_objects(path)}
         if path in self._clusters or "Kustomization" in kinds:
-            self._flux_folders.update(_map_top_folders(path, reach.deployed).values())
+            self._flux_directories.update(_map_top_directories(path, reach.deployed).values())
 
     def _add_others(self, candidates: Sequence[str]) -> None:
         """Add the charts, overlays and manifests that deploy nothing further."""
@@ -157,14 +157,14 @@ class Roots:
             for path in candidates
             if not is_within(path, self.deployed) and not self._is_base_of_deployed(path)
         ]
-        managed_folders = self._flux_folders | self._find_managed_folders(paths)
+        managed_directories = self._flux_directories | self._find_managed_directories(paths)
         overlays = {path for path in (*paths, *self.paths) if path in self._layout.kustomizations}
         for path in paths:
             if path in self._layout.helmfiles.paths:
                 continue
             if is_base_of_other_environment(self._graph, path):
                 self.paths.append(path)
-            elif is_within(path, managed_folders):
+            elif is_within(path, managed_directories):
                 reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
                 self.ambiguities.append(ask_if_deployed(path, reason))
             elif path in overlays and _is_unused_base(self._layout, path, overlays):
@@ -172,21 +172,28 @@ class Roots:
             else:
                 self.paths.append(path)
 
-    def _find_managed_folders(self, free_paths: Sequence[str]) -> set[str]:
-        """Return the folders in which most candidates belong to Argo CD or helmfile.
+    def _find_managed_directories(self, free_paths: Sequence[str]) -> set[str]:
+        """Return the directories in which most candidates belong to Argo CD or helmfile.
 
-        `free_paths` are the candidates that nothing deploys. If `apps/` has five deployed folders
-        and one free folder, the free one is probably switched off, and not deployed by hand.
+        `free_paths` are the candidates that nothing deploys. If `apps/` has five deployed
+        directories and one free directory, the free one is probably switched off, and not deployed
+        by hand.
         """
         files = self._layout.files.files
-        top_folders: dict[str, str] = {}
+        top_directories: dict[str, str] = {}
         for deployer, reach in self._deployers:
-            top_folders |= _map_top_folders(deployer, reach.deployed - files)
-        deployed_counts = Counter(top_folders.values())
+            top_directories |= _map_top_directories(deployer, reach.deployed - files)
+        deployed_counts = Counter(top_directories.values())
         free_counts = Counter[str]()
-        for folder in {posixpath.dirname(path) if path in files else path for path in free_paths}:
-            free_counts.update(list_parents(folder))
-        return {folder for folder, count in deployed_counts.items() if count > free_counts[folder]}
+        for directory in {
+            posixpath.dirname(path) if path in files else path for path in free_paths
+        }:
+            free_counts.update(list_parents(directory))
+        return {
+            directory
+            for directory, count in deployed_counts.items()
+            if count > free_counts[directory]
+        }
 
 
 def list_installable_charts(layout: RepositoryLayout) -> list[str]:
@@ -200,18 +207,18 @@ def list_installable_charts(layout: RepositoryLayout) -> list[str]:
     ]
 
 
-def _map_top_folders(root: str, paths: Iterable[str]) -> dict[str, str]:
-    """Map each path to the folder at which it leaves the way to `root`.
+def _map_top_directories(root: str, paths: Iterable[str]) -> dict[str, str]:
+    """Map each path to the directory at which it leaves the way to `root`.
 
     With the root `clusters/prod`, the path `apps/web/base` maps to `apps`.
     """
     way_to_root = {root, *list_parents(root)}
-    top_folders = {}
+    top_directories = {}
     for path in paths:
-        for folder in (path, *list_parents(path)):
-            if folder not in way_to_root:
-                top_folders[path] = folder  # the outermost one comes last
-    return top_folders
+        for directory in (path, *list_parents(path)):
+            if directory not in way_to_root:
+                top_directories[path] = directory  # the outermost one comes last
+    return top_directories
 
 
 def _is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:

@@ -74,7 +74,7 @@ class StandaloneSources:
 
     `inventories` has the inventory items for each revision, and `assumptions` an
     entry for each of their resources, by identifier. `unlisted` are the files in a kustomization's
-    folder that no kustomization lists.
+    directory that no kustomization lists.
     """
 
     inventories: Sequence[DiscoveredItems]
@@ -217,7 +217,7 @@ def _list_sources(
 def _may_be_other_values(
     graph: SourceGraph, file: str, targets: Sequence[DiscoveredTarget]
 ) -> bool:
-    """Return whether a file in a chart's folder may be values that none of its targets has."""
+    """Return whether a file in a chart's directory may be values that none of its targets has."""
     chart = graph.layout.find_chart(file)
     if chart is None or file not in graph.layout.data_files:
         return False

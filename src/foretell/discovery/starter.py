@@ -13,7 +13,7 @@ _HEADER = """\
 # remove its `#`. You can also add `policies`, `ignore` and `maskNames`.
 discovery:"""
 _STACKS_HEADER = """\
-  # Your Terraform stacks, with the environments of each folder. These are guesses: compare them
+  # Your Terraform stacks, with the environments of each directory. These are guesses: compare them
   # with what your pipeline runs today. A stack in this list that has no state is planned as new.
   stacks:
     # A plan runs your code with your credentials. When the list is right, set this to true.

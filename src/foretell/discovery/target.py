@@ -23,14 +23,14 @@ class Tool(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DiscoveredTarget:
-    """A chart, folder or file to plan in one environment, in the revision at position `revision`.
+    """A chart, directory or file to plan in one environment, in the revision at index `revision`.
 
     `files` are its values or variables files, and `exclude` has globs relative to `path`.
     `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
     With `lacks_deployer`, Flux or Argo CD deploys the repository, but no object names this path.
 
     `list_line` is a stack's line for `discovery.stacks`. If the base revision doesn't count a
-    stack's folder as one of its environment, the stack `is_newcomer`.
+    stack's directory as one of its environment, the stack `is_newcomer`.
     """
 
     revision: int

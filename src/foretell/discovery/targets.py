@@ -23,7 +23,7 @@ from foretell.discovery.layout import RepositoryLayout, is_skipped, read_layout
 from foretell.discovery.names import (
     PathNames,
     is_generic,
-    is_in_environments_folder,
+    is_in_environments_directory,
     make_slug,
     read_names,
     shorten,
@@ -33,7 +33,7 @@ from foretell.discovery.proposals import LineProposer
 from foretell.discovery.roots import Roots, list_installable_charts
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.terraform.list_writer import format_folder_line
+from foretell.discovery.terraform.list_writer import format_directory_line
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.errors import InvalidRequest
@@ -141,7 +141,7 @@ class _TargetBuilder:
         manifests = (roots & files.files).difference(layout.programs)
         included = files.expand(settings.include)
         included = {path for path in included if not self._has_only_stacks(path, stacks)}
-        guessed = filterfalse(self._is_in_declared_folder, manifests - included)
+        guessed = filterfalse(self._is_in_declared_directory, manifests - included)
         targets = list(self._build_manifests(sorted(guessed), all_roots))
         helmfiles = filterfalse(self._is_left_out, layout.helmfiles.roots)
         for path in dict.fromkeys((*sorted((roots - manifests) | included), *helmfiles)):
@@ -149,10 +149,10 @@ class _TargetBuilder:
                 targets += self.build(path)
         return targets
 
-    def _is_in_declared_folder(self, manifest: str) -> bool:
-        """A subfolder for one environment, such as `k8s/prod`, isn't a part of `k8s`."""
-        folders = set(filterfalse(self._layout.is_package, self.apps.deployed))
-        return _find_manifest_folder(manifest, folders) in folders
+    def _is_in_declared_directory(self, manifest: str) -> bool:
+        """A subdirectory for one environment, such as `k8s/prod`, isn't a part of `k8s`."""
+        directories = set(filterfalse(self._layout.is_package, self.apps.deployed))
+        return _find_manifest_directory(manifest, directories) in directories
 
     def add_declared(
         self, guessed: Sequence[DiscoveredTarget], app_lists: Sequence[AppListModel | None]
@@ -186,14 +186,14 @@ class _TargetBuilder:
         return path in stacks or not any(is_within(x, {path}) for x in self._layout.manifests)
 
     def build(self, path: str) -> Iterator[DiscoveredTarget]:
-        """Yield the targets of a helmfile, a chart, a program, a folder or a manifest."""
+        """Yield the targets of a helmfile, a chart, a program, a directory or a manifest."""
         if path in self._layout.helmfiles.roots:
             return self._build_helmfile(path)
         if path in self._layout.charts and path not in self._layout.kustomizations:
             return self._build_chart(path, self._graph.values_files.get(path, ()))
-        return iter(list(self._build_program(path)) or self._build_folder(path))
+        return iter(list(self._build_program(path)) or self._build_directory(path))
 
-    def _build_folder(self, path: str) -> Iterator[DiscoveredTarget]:
+    def _build_directory(self, path: str) -> Iterator[DiscoveredTarget]:
         """Yield the targets of a kustomization or a Flux cluster."""
         files, marker = self._files, self._layout.kustomizations.get(path)
         revisions = files.list_revisions(path)
@@ -201,15 +201,15 @@ class _TargetBuilder:
         if marker and files.list_revisions(marker) == revisions:
             return _make_targets(Tool.KUSTOMIZE, path, names, revisions)
         if marker:
-            # This agent renders a folder with or without a kustomization. But if the other
-            # revision has only subfolders here, they aren't the same target.
+            # This agent renders a directory with or without a kustomization. But if the other
+            # revision has only subdirectories here, they aren't the same target.
             children = (child for child in files.list_children(path) if child in files.files)
             yaml_files = (child for child in children if child.endswith((".yaml", ".yml")))
             revisions = files.list_revisions(marker).union(*map(files.list_revisions, yaml_files))
         return _make_targets(Tool.MANIFESTS, path, names, revisions)
 
     def _build_program(self, path: str) -> Iterator[DiscoveredTarget]:
-        """Yield the targets of a file that a renderer claims, or of the folder that has one."""
+        """Yield the targets of a file that a renderer claims, or of the directory that has one."""
         for file in self._files.list_children(path) or [path]:
             renderer = find_file_renderer(file)
             if renderer and path in (file, target_path := renderer.get_target_path(file)):
@@ -220,14 +220,16 @@ class _TargetBuilder:
     def _build_manifests(
         self, manifests: Sequence[str], roots: Roots
     ) -> Iterator[DiscoveredTarget]:
-        """Yield a target for each outermost folder of plain manifests."""
+        """Yield a target for each outermost directory of plain manifests."""
         layout = self._layout
         # The top of the repository also has unrelated files, so each manifest there is on its own.
-        folders = set(map(posixpath.dirname, manifests)) - {""}
-        folders = {folder for folder in folders if not is_within(folder, roots.deployed)}
+        directories = set(map(posixpath.dirname, manifests)) - {""}
+        directories = {
+            directory for directory in directories if not is_within(directory, roots.deployed)
+        }
         groups = defaultdict(list)
         for file in manifests:
-            groups[_find_manifest_folder(file, folders)].append(file)
+            groups[_find_manifest_directory(file, directories)].append(file)
         separate = {
             *groups,
             *self.apps.deployed,
@@ -258,14 +260,14 @@ class _TargetBuilder:
                 if any(source.name in names for source in sources):
                     yield other
 
-    def _list_other_paths(self, folder: str, separate: set[str], own: set[str]) -> Iterator[str]:
-        """Yield the paths in a folder of manifests that aren't planned with it."""
-        for path in self._files.list_children(folder):
+    def _list_other_paths(self, directory: str, separate: set[str], own: set[str]) -> Iterator[str]:
+        """Yield the paths in a directory of manifests that aren't planned with it."""
+        for path in self._files.list_children(directory):
             is_other = (
                 path in separate
-                or self._is_skipped_in(folder, path)
+                or self._is_skipped_in(directory, path)
                 or matches_any(path, self._settings.exclude)
-                or self.apps.is_left_out_of_folder(path)
+                or self.apps.is_left_out_of_directory(path)
             )
             if is_other and own.isdisjoint(self._files.list_files(path)):
                 yield path
@@ -296,7 +298,7 @@ class _TargetBuilder:
         name = posixpath.basename(chart)
         chart_name = _read_chart_name(self._files, chart)
         # A chart called `sandbox` isn't an environment, but `envs/sandbox` is.
-        path = chart if is_in_environments_folder(chart) else posixpath.dirname(chart)
+        path = chart if is_in_environments_directory(chart) else posixpath.dirname(chart)
         environment = read_names(path).environment
         if name in ("", environment) or is_generic(name):
             name = chart_name
@@ -356,8 +358,8 @@ class _TargetBuilder:
                 yield replace(target, environment=environment, files=files)
 
 
-def _escape_paths(folder: str, paths: Iterable[str]) -> tuple[str, ...]:
-    return tuple(glob.escape(path.removeprefix(f"{folder}/")) for path in paths)
+def _escape_paths(directory: str, paths: Iterable[str]) -> tuple[str, ...]:
+    return tuple(glob.escape(path.removeprefix(f"{directory}/")) for path in paths)
 
 
 def _read_chart_name(files: RepositoryFiles, chart: str) -> str:
@@ -372,15 +374,15 @@ def _read_chart_name(files: RepositoryFiles, chart: str) -> str:
 
 def _build_stacks(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
     """Yield a target for each Terraform stack of each revision."""
-    for folder, revisions in finder.stacks.items():
+    for directory, revisions in finder.stacks.items():
         # The line is a part of the config. If it differed, the stack would count as changed.
-        line = format_folder_line(folder, revisions[max(revisions)])
+        line = format_directory_line(directory, revisions[max(revisions)])
         for revision, stacks in revisions.items():
             for stack in stacks:
                 yield DiscoveredTarget(
                     revision,
                     Tool.TERRAFORM,
-                    folder,
+                    directory,
                     stack.names.deployment,
                     stack.names.environment,
                     stack.names.cluster,
@@ -400,16 +402,17 @@ def _make_targets(
         )
 
 
-def _find_manifest_folder(file: str, folders: set[str]) -> str:
-    """Return the folder to plan `file` with, or `file` itself if it's planned on its own.
+def _find_manifest_directory(file: str, directories: set[str]) -> str:
+    """Return the directory to plan `file` with, or `file` itself if it's planned on its own.
 
-    It picks the outermost of `folders` that contains the file and has the file's environment. For
-    example, `k8s/db/pvc.yaml` can belong to `k8s`, but `k8s/prod/pvc.yaml` belongs to `k8s/prod`.
+    It picks the outermost of `directories` that contains the file and has the file's environment.
+    For example, `k8s/db/pvc.yaml` can belong to `k8s`, but `k8s/prod/pvc.yaml` belongs to
+    `k8s/prod`.
     """
     environment = read_names(file).environment
-    for folder in reversed(list(list_parents(file))):
-        if folder in folders and read_names(folder).environment == environment:
-            return folder
+    for directory in reversed(list(list_parents(file))):
+        if directory in directories and read_names(directory).environment == environment:
+            return directory
     return file
 
 

@@ -26,8 +26,8 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.diagnostic import AssumptionKind, make_suggestion
 from foretell.model.result import SourceUse
 from foretell.text.globs import matches_any

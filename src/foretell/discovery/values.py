@@ -9,7 +9,7 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
-    is_in_environments_folder,
+    is_in_environments_directory,
     is_shared,
     is_stage,
     read_chart_name,
@@ -55,11 +55,13 @@ def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[s
 
 def _may_be_for_only_chart(file: str, chart: str) -> bool:
     """The word in a name such as `expected_values.yml` counts only among deployment files."""
-    *folders, name = file.split("/")
-    if name.startswith("values") or is_in_environments_folder(file):
+    *directories, name = file.split("/")
+    if name.startswith("values") or is_in_environments_directory(file):
         return True
-    is_near = folders[:1] in ([], chart.split("/")[:1]) or is_generic(folders[0])
-    return "values" in file and (is_near or any("values" in folder for folder in folders[:2]))
+    is_near = directories[:1] in ([], chart.split("/")[:1]) or is_generic(directories[0])
+    return "values" in file and (
+        is_near or any("values" in directory for directory in directories[:2])
+    )
 
 
 def _is_values_file_in(chart: str, file: str) -> bool:

@@ -63,9 +63,9 @@ def list_releases_of(
 
 def _find_values_files(pattern: str, chart: str, files: RepositoryFiles) -> dict[str, str]:
     """Return the files of one `--values`, by what its last variable stands for, or else by ""."""
-    pattern = pattern.removeprefix("*/")  # the folder of the checkout, or of the chart
-    for folder in ("", chart, *list_parents(chart)):
-        full = join(folder, pattern)
+    pattern = pattern.removeprefix("*/")  # the directory of the checkout, or of the chart
+    for directory in ("", chart, *list_parents(chart)):
+        full = join(directory, pattern)
         paths = [path for path in files.find(full) if path.endswith((".yaml", ".yml"))]
         if not paths or not pattern.endswith((".yaml", ".yml")):
             continue

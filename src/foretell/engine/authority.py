@@ -121,7 +121,7 @@ def has_own_credentials(config: Mapping[str, Any], environment: str) -> bool:
 
 
 def _list_environment_privileges(side: Side) -> dict[str, str]:
-    """An environment's own credentials go only to the folders in which it has stacks already."""
+    """An environment's own credentials go only to directories where it already has stacks."""
     environment = str(side.environment.get("name"))
     if not has_own_credentials(side.agent_config, environment):
         return {}

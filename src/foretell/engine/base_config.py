@@ -19,7 +19,7 @@ def add_base_config_targets(
 ) -> tuple[PlannedTarget, ...]:
     """Return `targets`, and those `others` that would plan something else.
 
-    A target whose chart, folder or values file is deleted can't be deployed as the target branch
+    A target whose chart, directory or values file is deleted can't be deployed as the target branch
     configures it, so the head's config replaces it.
     """
     configs = {target.target.key: set(_list_configs(target)) for target in targets}

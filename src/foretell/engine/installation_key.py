@@ -1,4 +1,4 @@
-"""The installation's secret key: configured, or created once in the data folder."""
+"""The installation's secret key: configured, or created once in the data directory."""
 
 import os
 import secrets
@@ -13,7 +13,7 @@ FILE_NAME = "secret.key"
 
 
 def read_installation_key(settings: Settings) -> bytes:
-    """Return FORETELL_SECRET_KEY, or else the key in the data folder, created on first use.
+    """Return FORETELL_SECRET_KEY, or else the key in the data directory, created on first use.
 
     Raises InvalidRequest if the key has less than 32 bytes, or the file can't be read or written.
     """
@@ -25,7 +25,7 @@ def read_installation_key(settings: Settings) -> bytes:
     except OSError as error:
         raise InvalidRequest(
             f"cannot read or write the secret key {path}: {error.strerror}. Set"
-            " FORETELL_SECRET_KEY, or set FORETELL_DATA_DIR to a writable folder"
+            " FORETELL_SECRET_KEY, or set FORETELL_DATA_DIR to a writable directory"
         ) from error
 
 

@@ -23,7 +23,7 @@ from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.settings.agents import find_entry_points
 from foretell.system.toolchain import Toolchain
-from foretell.system.tree import make_private_folder
+from foretell.system.tree import make_private_directory
 
 
 def make_tools(  # noqa: PLR0913
@@ -77,7 +77,7 @@ async def open_runner(
     the repository's files aren't trusted, as on a server. With `only_agent`, the targets of other
     types of agents are unsupported.
     """
-    make_private_folder(settings.cache_dir)
+    make_private_directory(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     secret_key = read_installation_key(settings)
     async with AsyncExitStack() as stack:

@@ -1,6 +1,6 @@
 """Show finished plans on the pull request of a CI job, without a database.
 
-To support another forge, add a folder whose module `ci` has a `CiSystem` named `CI_SYSTEM`.
+To support another forge, add a directory whose module `ci` has a `CiSystem` named `CI_SYSTEM`.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence

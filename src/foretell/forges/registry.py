@@ -75,5 +75,5 @@ def _detect_ci_system(environ: Mapping[str, str], problem: str) -> CiSystem:
 
 def _list_ci_systems() -> list[CiSystem]:
     """Return the supported CI systems. Each subpackage defines one as `ci.CI_SYSTEM`."""
-    folders = (module.name for module in iter_modules(forges.__path__) if module.ispkg)
-    return [import_module(f"{forges.__name__}.{name}.ci").CI_SYSTEM for name in folders]
+    directories = (module.name for module in iter_modules(forges.__path__) if module.ispkg)
+    return [import_module(f"{forges.__name__}.{name}.ci").CI_SYSTEM for name in directories]

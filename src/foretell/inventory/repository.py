@@ -22,7 +22,7 @@ PATHS_LABEL: Final = "github/paths"
 The value is a list or a comma-separated string, as for `READS_LABEL`.
 """
 READS_LABEL: Final = "github/reads"
-"""The files and folders that the deployment is rendered from."""
+"""The files and directories that the deployment is rendered from."""
 
 _END_OF_NAME = re.compile(r"[/?#@]")
 _HOST_ALIASES = {"ssh.github.com": "github.com", "www.github.com": "github.com"}

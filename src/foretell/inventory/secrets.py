@@ -107,7 +107,7 @@ class SecretResolver:
         if not path.is_absolute() or not self._is_allowed(path):
             raise AgentRejected(
                 f"the secret {{file: {name}}} is not allowed: expected an absolute path, and on a "
-                "server a file in one of the folders of FORETELL_SECRET_ROOTS"
+                "server a file in one of the directories of FORETELL_SECRET_ROOTS"
             )
         try:
             with path.open("rb") as file:

@@ -42,8 +42,8 @@ class Inputs:
 
     `settings` is the text of the inputs that aren't files, such as inline Helm values.
     `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose content is
-    unknown. A change in one of the files and folders in `watched` affects the source, although it
-    doesn't read them.
+    unknown. A change in one of the files and directories in `watched` affects the source, although
+    it doesn't read them.
     """
 
     paths: frozenset[str] = frozenset()
@@ -71,7 +71,9 @@ class Inputs:
 
     def are_changed_by(self, changes: Changes) -> bool:
         """Return whether one of the inputs differs between the revisions."""
-        is_watched = any(path in changes.files or path in changes.folders for path in self.watched)
+        is_watched = any(
+            path in changes.files or path in changes.directories for path in self.watched
+        )
         return is_watched or not self.paths.isdisjoint(changes.paths)
 
 
@@ -173,7 +175,7 @@ class InputFinder:
         changes = self.changes
         if root != changes.head:
             inputs, result = await self.run(changes.head, step, *args)
-            if not (inputs.are_changed_by(changes) or inputs.searched & changes.folders):
+            if not (inputs.are_changed_by(changes) or inputs.searched & changes.directories):
                 return inputs, result  # in the base, the step would read the same
         key = digest("inputs", str(root), encode((step, args)))
         return await self._cache.get_or_create(
@@ -223,10 +225,10 @@ def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str
     """Links, submodules and deleted files count too, because they may stand for a chart."""
     names = set()
     for path in {*list_entries(head, ""), *changed_files}:
-        *folders, name = "", *path.split("/")
+        *directories, name = "", *path.split("/")
         file = f"{head}/{path}"
         if name == "Chart.yaml":
-            names.add(folders[-1])
+            names.add(directories[-1])
         elif name.endswith((".tgz", ".gz")) or os.path.islink(file) or not os.path.isfile(file):
             names.add(name)
     return frozenset(names)

@@ -5,12 +5,12 @@ from typing import Any
 from foretell.kubernetes.argocd.renderers import ApplicationRenderer, ApplicationSetRenderer
 from foretell.kubernetes.flux.renderer import ResourceSetRenderer
 from foretell.kubernetes.jsonnet.renderer import JsonnetRenderer
-from foretell.kubernetes.kustomize.renderer import FolderRenderer
+from foretell.kubernetes.kustomize.renderer import DirectoryRenderer
 from foretell.kubernetes.releases.renderer import ReleaseRenderer
 from foretell.kubernetes.sources.rendering import FileRenderer, Renderer
 
 RENDERERS: list[Renderer[Any]] = [
-    FolderRenderer(),
+    DirectoryRenderer(),
     ReleaseRenderer(),
     JsonnetRenderer(),
     ApplicationRenderer(),

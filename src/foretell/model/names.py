@@ -46,5 +46,5 @@ class TargetNames:
 
 
 def is_collection(name: str) -> bool:
-    """Return whether a folder or a Kustomization with this name may have any application."""
+    """Return whether a directory or a Kustomization with this name may have any application."""
     return bool(_COLLECTION.fullmatch(name))

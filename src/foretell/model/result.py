@@ -333,7 +333,7 @@ class Phase:
 class SourceUse:
     """The changed `files` that a Flux or Argo CD object may read. `deployer` is its title.
 
-    `paths` are the folders, charts and values files that it names, and `namespace` is where it
+    `paths` are the directories, charts and values files that it names, and `namespace` is where it
     deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
     this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
     follow it, `diagnostic` says why. `excluded_files` are the changed files that it leaves out

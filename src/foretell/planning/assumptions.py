@@ -5,7 +5,7 @@ There are four attempts. Each assumes more than the one before, and gets only th
 still left. This module chooses what to plan and which targets to show. `engine/assumptions.py` has
 what an assumption does to a target's verdicts.
 
-A *deployer* is the Flux or Argo CD object that deploys a folder or a chart.
+A *deployer* is the Flux or Argo CD object that deploys a directory or a chart.
 """
 
 import fnmatch
@@ -318,12 +318,12 @@ class FallbackRenderer:
             yield make_suggestion(**declare_path(glob.escape(path), []))
 
     def _join_neighbors(self, paths: Sequence[str]) -> Sequence[str]:
-        """Return the common folder of many files, unless it's known to have something deployed."""
-        folder = posixpath.commonpath(paths) if len(paths) > _MAX_SINGLE_FILES else ""
+        """Return the common directory of many files, unless it has something deployed."""
+        directory = posixpath.commonpath(paths) if len(paths) > _MAX_SINGLE_FILES else ""
         deployed = [path for path, _ in (self.change.proposals or {}).values()]
         deployed += [file.path for file in self.files if not file.is_unread]
-        if folder and not any(is_within(path, {folder}) for path in deployed):
-            return [folder]
+        if directory and not any(is_within(path, {directory}) for path in deployed):
+            return [directory]
         return paths
 
     async def _plan_standalone(

@@ -47,10 +47,10 @@ from foretell.system.tree import WORKTREE, find_work_tree
 
 @dataclass(frozen=True, slots=True)
 class LocalCheckout:
-    """A folder with the repository's files at one revision."""
+    """A directory with the repository's files at one revision."""
 
     revision: str
-    folder: Path
+    directory: Path
     checkout: Checkout
 
 
@@ -63,7 +63,7 @@ async def read_local_change(
 ) -> PlannedChange:
     """Check out the base and the head of `revisions`, and read or discover their inventories.
 
-    `start` is a folder of the repository, and `file` the inventory, if it isn't the default. An
+    `start` is a directory of the repository, and `file` the inventory, if it isn't the default. An
     empty base stands for the merge base with the default branch. `tell` gets what is compared, and
     warnings. Raises ForetellError if something can't be read.
     """
@@ -83,23 +83,23 @@ async def read_local_change(
     if branch_warning:
         tell(f"warning: {branch_warning}")
 
-    locator = locator.narrow(base.folder, head.folder, root)
-    current = locator.find(base.folder)
+    locator = locator.narrow(base.directory, head.directory, root)
+    current = locator.find(base.directory)
     # If neither revision has the inventory, it isn't committed yet, or git ignores it.
-    head_root = head.folder if current or locator.find(head.folder) else root
+    head_root = head.directory if current or locator.find(head.directory) else root
     proposed = locator.find(head_root)
     if file and current is None and proposed is None:
         raise make_missing_inventory_error(file)
     for warning in locator.list_warnings(head_root):
         tell(f"warning: {warning}")
 
-    paths = locator.list_paths(head_root, base.folder)
+    paths = locator.list_paths(head_root, base.directory)
     is_edited = (
         head.revision == WORKTREE and bool(current) and await is_uncommitted(root, Path(paths[0]))
     )
     inventories = read_inventories(
-        RepositoryRevision(base.revision, base.folder, current),
-        RepositoryRevision(head.revision, head.folder, proposed),
+        RepositoryRevision(base.revision, base.directory, current),
+        RepositoryRevision(head.revision, head.directory, proposed),
         origin,
         agents=find_installed_agents(settings),
         uses_head_settings=is_edited,
@@ -151,15 +151,15 @@ def name_version(report: CommitReport, tag: str) -> CommitReport:
 def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, InventoryLocator]:
     """Return the repository's work tree, and the paths in it at which to look for the inventory.
 
-    The default is `foretell.yaml` in the folder `start`, or else at the top of the repository.
+    The default is `foretell.yaml` in the directory `start`, or else at the top of the repository.
     A relative `file` starts there too.
     """
     path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
     root = find_work_tree(path if file else path.parent)
     # Keep the path as it was typed. A link in the work tree must not choose the base's inventory.
-    shell_folder = Path(os.environ.get("PWD", "."))
-    folder = shell_folder if shell_folder.resolve() == Path.cwd() else Path.cwd()
-    typed = Path(os.path.abspath(folder / start / (file or DEFAULT_FILE)))
+    shell_directory = Path(os.environ.get("PWD", "."))
+    directory = shell_directory if shell_directory.resolve() == Path.cwd() else Path.cwd()
+    typed = Path(os.path.abspath(directory / start / (file or DEFAULT_FILE)))
     top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
     relative_path = typed.relative_to(top) if top else path.relative_to(root)
     if file:
@@ -212,8 +212,8 @@ async def _find_branch_point(
 
 async def _check_out(checkouts: Checkouts, root: Path, revision: str) -> LocalCheckout:
     if revision == WORKTREE:
-        folder = await checkouts.copy_worktree(root)
-        return LocalCheckout(revision, folder, Checkout(str(folder), ""))
+        directory = await checkouts.copy_worktree(root)
+        return LocalCheckout(revision, directory, Checkout(str(directory), ""))
     sha = await _resolve(checkouts, root, revision)
     version = revision if await _is_tag(checkouts, root, revision, sha) else sha
     return LocalCheckout(

@@ -27,8 +27,8 @@ from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
 from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings, Inventory, InventoryKind
 from foretell.planning.approvers import check_approvers, list_weakenings
@@ -42,7 +42,7 @@ _MARKER_FILES: dict[Tool, Sequence[str]] = {
     Tool.APP_OF_APPS: ["Chart.yaml"],
     Tool.KUSTOMIZE: KUSTOMIZATION_FILES,
 }
-"""Without one of these files, a folder is no longer such a target."""
+"""Without one of these files, a directory is no longer such a target."""
 _MAX_LISTED_FIELDS = 10
 _NOUNS = {
     InventoryKind.POLICY: "policy",
@@ -83,13 +83,13 @@ class _Configs:
 
 def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     """Return what to plan. Raises ForetellError if an inventory is invalid."""
-    folders = files.changes.base, files.changes.head
-    locator = files.locator.narrow(*folders)
-    base = RepositoryRevision("the target branch", folders[0], locator.find(folders[0]))
-    head = RepositoryRevision("the pull request", folders[1], locator.find(folders[1]))
+    directories = files.changes.base, files.changes.head
+    locator = files.locator.narrow(*directories)
+    base = RepositoryRevision("the target branch", directories[0], locator.find(directories[0]))
+    head = RepositoryRevision("the pull request", directories[1], locator.find(directories[1]))
     current, proposed = load_revision(base), load_revision(head)
 
-    paths = locator.list_paths(head.folder, base.folder)
+    paths = locator.list_paths(head.directory, base.directory)
     inventory_changes = list(_describe_changes(current, proposed))
     if not files.changes.files.isdisjoint(paths):
         if not head.inventory:
@@ -116,7 +116,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         head=files.head,
         changes=files.changes,
         inventory_paths=paths,
-        warnings=(*locator.list_warnings(head.folder), *list_load_warnings(proposed, head)),
+        warnings=(*locator.list_warnings(head.directory), *list_load_warnings(proposed, head)),
         workspace=current.workspace,
         all_inputs=all_inputs,
         policies=current.inventory.policies,
@@ -149,7 +149,7 @@ def _is_pure_rename(changes: Changes, paths: Sequence[str]) -> bool:
 def _pair_inventories(
     files: PullRequestFiles, current: LoadedInventory, proposed: LoadedInventory
 ) -> _Configs:
-    folders = files.changes.base, files.changes.head
+    directories = files.changes.base, files.changes.head
     approved: Sequence[RevisionInventories] = [RevisionInventories(current, current)]
     if not current.lists_deployments:
         discovered = _discover(files, current, proposed)
@@ -160,7 +160,7 @@ def _pair_inventories(
     changes_only_policies = all(change.kind is InventoryKind.POLICY for change in changes)
     if proposed.lists_deployments == current.lists_deployments and changes_only_policies:
         return _Configs(approved[0], approved)
-    return _Configs(pair_listed_inventories(current, proposed, *folders), approved)
+    return _Configs(pair_listed_inventories(current, proposed, *directories), approved)
 
 
 def _discover(

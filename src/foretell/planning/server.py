@@ -171,7 +171,7 @@ class PullRequestSteps:
 
         location = parse_url_or_path(self._tools.secrets.resolve(settings.url).value)
         if not isinstance(location, Url):
-            return RepositoryOrigin(folder_name=location.name)
+            return RepositoryOrigin(directory_name=location.name)
         path = location.repository.partition("?")[0]
         return RepositoryOrigin(f"https://{location.host}/{path}")
 

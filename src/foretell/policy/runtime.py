@@ -17,7 +17,7 @@ from typing import Any, Final
 from foretell.errors import ForetellError
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.tool_log import explain_tools
 from foretell.system.toolchain import OPA, Toolchain
 
@@ -176,14 +176,14 @@ class OpaCli:
         """Run OPA in a directory that contains `files`, and return its JSON output."""
         argv = [str(await self._toolchain.find(OPA)), *arguments]
         async with self._semaphore:
-            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
+            with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
                 for name, text in files.items():
-                    Path(folder, name).write_text(text, encoding="utf-8")
+                    Path(directory, name).write_text(text, encoding="utf-8")
                 with explain_tools("to evaluate a rule"):
                     completed = await run(
                         argv,
                         limits=self._limits,
-                        cwd=Path(folder),
+                        cwd=Path(directory),
                         env=_ENVIRONMENT,
                         stdin=stdin.encode(),
                     )

@@ -49,8 +49,8 @@ def _guess_rule_file(test_file: str) -> str:
     """Return `NAME.rego` for `NAME_test.rego` or `NAME.CASE.yaml`."""
     if test_file.endswith(TEST_SUFFIX):
         return test_file.removesuffix(TEST_SUFFIX) + RULE_SUFFIX
-    folder, slash, basename = test_file.rpartition("/")
-    return folder + slash + basename.partition(".")[0] + RULE_SUFFIX
+    directory, slash, basename = test_file.rpartition("/")
+    return directory + slash + basename.partition(".")[0] + RULE_SUFFIX
 
 
 def is_rule_file(name: str) -> bool:

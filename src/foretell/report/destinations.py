@@ -215,7 +215,8 @@ class Destinations:
     def name_application(self, rollup: TargetRollup, change: ResourceChange | None = None) -> str:
         """Return the application or the stack that a target, or one of its changes, belongs to.
 
-        A Kustomization such as `apps` has many applications. Their releases or folders name them.
+        A Kustomization such as `apps` has many applications. Their releases or directories name
+        them.
         """
         name = self._name_target(rollup)
         if change is None or not change.is_object or is_stack(rollup):
@@ -247,11 +248,11 @@ class Destinations:
         is_chart = any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
         if is_chart or (name in change.file.split("/") and not is_collection(name)):
             return name
-        folder = self._find_own_folder(rollup, change)
-        if not folder and is_collection(name):
+        directory = self._find_own_directory(rollup, change)
+        if not directory and is_collection(name):
             namespace = change.name if change.kind == "Namespace" else change.namespace
-            folder = self._find_workload(rollup, change) or namespace
-        return name if is_collection(folder) else folder
+            directory = self._find_workload(rollup, change) or namespace
+        return name if is_collection(directory) else directory
 
     def _find_workload(self, rollup: TargetRollup, change: ResourceChange) -> str:
         """Return the only workload that changes in an object's namespace, or ""."""
@@ -277,16 +278,20 @@ class Destinations:
         name = self._name_target(rollup)
         if not is_collection(name):
             return [name]
-        folders = (self._list_significant_folders(x) for x in _list_changed_folders(rollup))
-        return [names[0] for names in folders if names] or [name]
+        directories = (
+            self._list_significant_directories(x) for x in _list_changed_directories(rollup)
+        )
+        return [names[0] for names in directories if names] or [name]
 
-    def _find_own_folder(self, rollup: TargetRollup, change: ResourceChange) -> str:
-        """Return the folder that an object is named after, or else the one that has it, or "".
+    def _find_own_directory(self, rollup: TargetRollup, change: ResourceChange) -> str:
+        """Return the directory that an object is named after, or else the one that has it, or "".
 
-        A deleted object has no file, so it may be named after the folder of any changed one.
+        A deleted object has no file, so it may be named after the directory of any changed one.
         """
-        paths = [posixpath.dirname(change.file)] if change.file else _list_changed_folders(rollup)
-        names = [name for path in paths for name in self._list_significant_folders(path)]
+        paths = (
+            [posixpath.dirname(change.file)] if change.file else _list_changed_directories(rollup)
+        )
+        names = [name for path in paths for name in self._list_significant_directories(path)]
         innermost = names[0] if names and change.file else ""
         return next((name for name in names if change.name.startswith(name)), innermost)
 
@@ -296,8 +301,8 @@ class Destinations:
             return resource.rpartition("/")[2]
         return rollup.names.application if rollup.names else deployment or resource
 
-    def _list_significant_folders(self, path: str) -> list[str]:
-        """Return the folders that are neither a destination nor a common word, innermost first."""
+    def _list_significant_directories(self, path: str) -> list[str]:
+        """Return directories that are neither a destination nor a common word, innermost first."""
         names = []
         for name in reversed(path.split("/")):
             if not (name in self._destination_names or is_collection(name)):
@@ -305,7 +310,7 @@ class Destinations:
         return names
 
 
-def _list_changed_folders(rollup: TargetRollup) -> list[str]:
+def _list_changed_directories(rollup: TargetRollup) -> list[str]:
     files = (
         file for agent in rollup.agents for file in agent.invocation.evidence.changed_files or ()
     )

@@ -21,12 +21,12 @@ from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import is_image_update, is_minor_update
 
 _HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
-"""Hidden files and folders configure CI systems and other tools."""
+"""Hidden files and directories configure CI systems and other tools."""
 _DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
 _DEPLOYMENT_INPUT = re.compile(
     r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|jsonnet|libsonnet|env|helmignore)|/NOTES\.txt)\Z"
 )
-"""A chart reads all files in its folder, but a script there may also run elsewhere."""
+"""A chart reads all files in its directory, but a script there may also run elsewhere."""
 
 
 def assess_risk(report: CommitReport) -> Risk:

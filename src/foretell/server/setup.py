@@ -29,7 +29,7 @@ from foretell.system.clock import Clock
 from foretell.system.sandbox import FunctionSandbox, Isolation
 from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings
-from foretell.system.tree import make_private_folder
+from foretell.system.tree import make_private_directory
 
 MAX_CONCURRENT_REPORTS = 4
 """How many `report` jobs can run at once, across all workers.
@@ -72,7 +72,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     Starts an embedded database if none is configured. Raises Unavailable if it can't connect.
     """
     create_series()
-    make_private_folder(settings.cache_dir)
+    make_private_directory(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
     async with (
         open_database(settings) as (dsn, store),

@@ -17,10 +17,10 @@ class AgentSettings:
     the settings allow, and an empty list allows nothing. A CI job (`in_pipeline`) trusts the files
     of a pull request as little as a server does, but it trusts the target branch's inventory.
 
-    `chart_roots` are the folders in which a server may read files by path. `private_hosts` are the
-    names and networks that it may connect to besides public servers. `declared` holds an instance
-    of each settings class that an agent declares. `private_paths` are the files and folders with
-    Foretell's own secrets, which an agent must hide from any code that it runs.
+    `chart_roots` are the directories in which a server may read files by path. `private_hosts` are
+    the names and networks that it may connect to besides public servers. `declared` holds an
+    instance of each settings class that an agent declares. `private_paths` are the files and
+    directories with Foretell's own secrets, which an agent must hide from any code that it runs.
     """
 
     trusted: bool

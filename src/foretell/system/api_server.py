@@ -1,7 +1,7 @@
 """Start a private Kubernetes API server: kube-apiserver and etcd, without controllers or nodes.
 
-etcd listens on a Unix socket in a private folder. kube-apiserver listens on the loopback address,
-needs a random token, and can't open TCP connections to others. See ADR 34.
+etcd listens on a Unix socket in a private directory. kube-apiserver listens on the loopback
+address, needs a random token, and can't open TCP connections to others. See ADR 34.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.output import tail
 from foretell.system.process import CompletedProcess, Limits, run
 from foretell.system.schema_catalog import SchemaCatalog
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from foretell.text.versions import KUBE_VERSION, read_minor_version
 
@@ -79,7 +79,7 @@ class CannotStart(Unavailable):
 
 
 def make_etcd_command(tool: Path) -> list[str]:
-    """Return the command for an etcd that keeps its data and its socket in its working folder."""
+    """Return the command for an etcd that keeps its data and socket in its working directory."""
     peer_url = "unix://etcd-peer:0"
     return [
         str(tool),
@@ -93,9 +93,9 @@ def make_etcd_command(tool: Path) -> list[str]:
     ]
 
 
-def prepare_api_server(tool: Path, folder: Path, port: int, user: str, token: str) -> list[str]:
-    """Make `user` an administrator, and return the command to run in `folder`, next to etcd."""
-    tokens = folder / "tokens.csv"
+def prepare_api_server(tool: Path, directory: Path, port: int, user: str, token: str) -> list[str]:
+    """Make `user` an administrator, and return the command to run in `directory`, next to etcd."""
+    tokens = directory / "tokens.csv"
     tokens.touch(0o600)
     tokens.write_text(f"{token},{user},{user},system:masters\n")
     return [
@@ -214,20 +214,22 @@ class ApiServers:
 @asynccontextmanager
 async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterator[ApiServer]:
     async with AsyncExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_folder())))
+        directory = Path(
+            stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_directory()))
+        )
         port, token = _find_free_port(), secrets.token_urlsafe()
         server = [
-            *prepare_api_server(tool, folder, port, "foretell", token),
+            *prepare_api_server(tool, directory, port, "foretell", token),
             *_PRIVATE_OPTIONS,
             *options,
         ]
         limits = replace(_LIMITS, allowed_port=port)
         tasks = [
-            asyncio.create_task(run(command, limits=limits, cwd=folder, env={"GOGC": "150"}))
+            asyncio.create_task(run(command, limits=limits, cwd=directory, env={"GOGC": "150"}))
             for command in (make_etcd_command(etcd), server)
         ]
         stack.push_async_callback(_cancel, tasks)
-        connecting = asyncio.create_task(_connect(folder, port, token, stack))
+        connecting = asyncio.create_task(_connect(directory, port, token, stack))
         try:
             await asyncio.wait(
                 [connecting, *tasks], timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED
@@ -242,16 +244,16 @@ async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterato
         yield connecting.result()
 
 
-async def _connect(folder: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
+async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
     """Wait until the server is ready."""
     from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
-    while not (folder / _KEY_FILE).exists():
+    while not (directory / _KEY_FILE).exists():
         await asyncio.sleep(_POLL_SECONDS)
     options = HttpOptions(
         headers={"Authorization": f"Bearer {token}", "Accept-Encoding": "identity"},
         secrets=frozenset({token}),
-        ca_file=str(folder / CERTIFICATE_FILE),
+        ca_file=str(directory / CERTIFICATE_FILE),
         retry_policy=RetryPolicy(attempts=1),
         uses_proxy=False,
     )

@@ -23,7 +23,7 @@ _ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
 """Names that start with a dot are unfinished entries."""
 _SIZES_FILE: Final = "sizes.json"
 _MIN_FILE_BYTES: Final = 4096
-"""Each file or folder counts as at least this size, because even an empty one uses an inode."""
+"""Each file or directory counts as at least this size, because even an empty one uses an inode."""
 
 
 class _Entry(NamedTuple):
@@ -117,8 +117,8 @@ def _write_sizes(cache_dir: Path, sizes: dict[str, int]) -> None:
 
 def _measure_bytes(path: Path) -> int:
     total = path.stat().st_size
-    for parent, folders, files in os.walk(path):
-        for name in (*folders, *files):
+    for parent, directories, files in os.walk(path):
+        for name in (*directories, *files):
             size = 0
             with suppress(OSError):  # a temporary file of git, or a path that is too long
                 size = os.lstat(os.path.join(parent, name)).st_size

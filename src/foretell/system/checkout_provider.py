@@ -1,4 +1,4 @@
-"""Find the folder that an agent's config refers to: a chart, an overlay or plain manifests.
+"""Find the directory that an agent's config refers to: a chart, an overlay or plain manifests.
 
 This is the one place that decides which paths of this machine an agent may read.
 """
@@ -19,7 +19,7 @@ from foretell.system.git.merge import merge_commits
 from foretell.system.git.versions import asks_for_version, check_out_version, find_version_revision
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
-from foretell.system.reads import Changes, compare_folders
+from foretell.system.reads import Changes, compare_directories
 from foretell.system.tree import (
     is_inside_any,
     list_submodules,
@@ -31,9 +31,9 @@ from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
 @dataclass(frozen=True, slots=True)
 class CheckoutTree:
-    """A folder whose files never change, and the `path` in it that an agent's config refers to.
+    """A directory whose files never change, and the `path` in it that an agent's config refers to.
 
-    `root` is the top of the repository, or one of the folders that a server may read. `commit`
+    `root` is the top of the repository, or one of the directories that a server may read. `commit`
     and `merged_into` are those of `VersionFiles`.
     """
 
@@ -59,7 +59,7 @@ class CheckoutTree:
 
 @dataclass(frozen=True, slots=True)
 class AllowedLocations:
-    """The folders and URLs that an agent may read, with everything below them. None allows all."""
+    """The directories and URLs that an agent may read, recursively. None allows all."""
 
     entries: Sequence[UrlOrPath] | None
 
@@ -73,12 +73,12 @@ class AllowedLocations:
         return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
     def make_checkouts(self, settings: AgentSettings) -> Checkouts:
-        """Return a checkout cache with access to the listed folders and hosts, public or not."""
+        """Return a checkout cache for the listed directories and hosts, public or not."""
         hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
-        folders = [entry for entry in self.entries or () if isinstance(entry, Path)]
+        directories = [entry for entry in self.entries or () if isinstance(entry, Path)]
         return Checkouts(
             settings.cache_dir / "checkouts",
-            roots=None if self.entries is None else folders,
+            roots=None if self.entries is None else directories,
             network=Network.from_settings(settings, *hosts),
             limit=CacheLimit.from_settings(settings),
         )
@@ -92,10 +92,10 @@ def is_planned_repository(location: UrlOrPath, checkout: Checkout | None) -> boo
 
 
 class CheckoutProvider:
-    """Checks out repositories, and reads folders of this machine where the settings allow it.
+    """Checks out repositories, and reads directories of this machine where the settings allow it.
 
-    A server reads paths only in the folders of `FORETELL_CHART_ROOTS`. The repository being planned
-    may always be read.
+    A server reads paths only in the directories of `FORETELL_CHART_ROOTS`. The repository being
+    planned may always be read.
     """
 
     def __init__(self, settings: AgentSettings) -> None:
@@ -117,7 +117,7 @@ class CheckoutProvider:
         checkout: Checkout | None,
         plan_id: str = "",
     ) -> CheckoutTree:
-        """Return the checkout or local folder that contains `path`.
+        """Return the checkout or local directory that contains `path`.
 
         With `repo_url`, checks out that repository at `revision` (HEAD by default). Otherwise uses
         `checkout`, the repository being planned. Without either, looks for `path` on this machine.
@@ -179,7 +179,7 @@ class CheckoutProvider:
         return Checkout(str(repository), sha, checkout.url)
 
     async def check_out(self, checkout: Checkout) -> Path:
-        """Return a folder with the files of the repository being planned."""
+        """Return a directory with the files of the repository being planned."""
         if not checkout.revision:  # a copy of the work tree, which never changes
             return Path(checkout.repository)
         sha = await self._resolve_checkout(checkout)
@@ -197,8 +197,8 @@ class CheckoutProvider:
                 files.update(await checkouts.list_changes(Path(head.repository), *shas))
             else:
                 # Git would compare the work tree as it is now, and not the copy that is planned.
-                files = await asyncio.to_thread(compare_folders, *roots)
-            if len(commits) == 1:  # the copy has an empty folder for each submodule
+                files = await asyncio.to_thread(compare_directories, *roots)
+            if len(commits) == 1:  # the copy has an empty directory for each submodule
                 work_tree = Path(commits[0].repository)
                 files.update(await checkouts.list_changed_submodules(work_tree, *shas))
             if not commits:  # without git, any submodule may have changed
@@ -233,7 +233,7 @@ class CheckoutProvider:
         return checkouts, repository
 
     def _find_local(self, path: str) -> CheckoutTree:
-        """Find `path` in the allowed folders. A relative path is tried in each one, in order."""
+        """Find `path` in the allowed directories. A relative path is tried in each, in order."""
         candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
         existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
         resolved = self._resolve_allowed_path(existing)
@@ -245,8 +245,8 @@ class CheckoutProvider:
         if path.is_absolute() and self._allow_list.allows(path):
             return path.resolve()
         raise AgentRejected(
-            f"reading {path} is not allowed: a server reads only the folders that "
-            "FORETELL_CHART_ROOTS names. Add the folder there, or set repoURL to a git repository"
+            f"reading {path} is not allowed: a server reads only the directories that "
+            "FORETELL_CHART_ROOTS names. Add it there, or set repoURL to a git repository"
         )
 
 

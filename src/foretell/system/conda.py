@@ -77,14 +77,14 @@ class Channel:
         return builds
 
     def locate(self, platform: str, file: str) -> str:
-        """Return the URL of a file in a platform's folder, such as `osx-arm64`."""
+        """Return the URL of a file in a platform's directory, such as `osx-arm64`."""
         if "://" in self.location:
             return f"{self.location.rstrip('/')}/{platform}/{file}"
         if not _NAME.fullmatch(
             self.location
         ):  # or a mirror's credentials would go to the public server
             raise Unavailable(_INVALID_CHANNEL)
-        # The library resolves only packages, and all files of a platform are in one folder.
+        # The library resolves only packages, and all files of a platform are in one directory.
         qualifiers = {"channel": self.location, "subdir": platform}
         package = PackageURL("conda", name="any", version="1", qualifiers=qualifiers)
         return f"{get_download_url(str(package)).rpartition('/')[0]}/{file}"  # type: ignore[no-untyped-call]

@@ -19,11 +19,11 @@ class Confinement:
 
     The entry for the nearest parent of a file applies, and a path in two lists gets the stricter
     access. Without an entry, a file is `writable`, as far as its permissions allow. `hidden` files
-    and folders look empty. `visible` ones are exceptions to that, and read-only. In each
-    pair of `replaced`, the first folder shows the content of the second one.
+    and directories look empty. `visible` ones are exceptions to that, and read-only. In each
+    pair of `replaced`, the first directory shows the content of the second one.
 
     All paths must be real paths: the tool doesn't start if one has a link. It can't rename any
-    of them, nor their parents. `work` is the folder that Foretell uses too, see `links.py`.
+    of them, nor their parents. `work` is the directory that Foretell uses too, see `links.py`.
     """
 
     hidden: tuple[Path, ...] = ()
@@ -40,7 +40,7 @@ class Confinement:
     def list_mounts(self) -> Iterator[str]:
         """Yield `ACCESS:PATH` for each mount, top down.
 
-        A replaced folder is `from:OTHER`, followed by `writable:PATH`.
+        A replaced directory is `from:OTHER`, followed by `writable:PATH`.
         """
         replaced = dict(self.replaced)
         wanted = {

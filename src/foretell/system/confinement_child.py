@@ -84,9 +84,9 @@ def _reject_links(path: bytes) -> None:
 
 
 def _attach(tree: int, path: bytes, access: bytes) -> None:
-    is_folder = os.path.isdir(tree)
-    _create_mount_point(path, is_folder=is_folder)
-    if access == b"hidden" and is_folder:
+    is_directory = os.path.isdir(tree)
+    _create_mount_point(path, is_directory=is_directory)
+    if access == b"hidden" and is_directory:
         _call("mount", b"tmpfs", path, b"tmpfs", _MS_NOSUID_NODEV_NOEXEC, b"mode=700")
     elif access == b"hidden":
         _call("mount", b"/dev/null", path, None, _MS_BIND, None)
@@ -96,12 +96,12 @@ def _attach(tree: int, path: bytes, access: bytes) -> None:
         _make_read_only(path, _AT_RECURSIVE)
 
 
-def _create_mount_point(path: bytes, *, is_folder: bool) -> None:
-    """Create the path if it's in a hidden or replaced folder."""
+def _create_mount_point(path: bytes, *, is_directory: bool) -> None:
+    """Create the path if it's in a hidden or replaced directory."""
     _reject_links(path)
     if not os.path.exists(path):
-        os.makedirs(path if is_folder else os.path.dirname(path), exist_ok=True)
-        if not is_folder:
+        os.makedirs(path if is_directory else os.path.dirname(path), exist_ok=True)
+        if not is_directory:
             os.mknod(path)
 
 
@@ -121,10 +121,10 @@ def _start_init() -> int:
     os._exit(0)
 
 
-def _exec_tool(argv: list[str], folder: str) -> None:
+def _exec_tool(argv: list[str], directory: str) -> None:
     """Replace this process with the tool, which can't undo the mounts."""
     _call("mount", b"proc", b"/proc", b"proc", _MS_RDONLY | _MS_NOSUID_NODEV_NOEXEC, None)
-    os.chdir(folder)  # only now, or it would lead to the files below the mounts
+    os.chdir(directory)  # only now, or it would lead to the files below the mounts
     with open("/proc/sys/kernel/cap_last_cap") as file:
         for capability in range(int(file.read()) + 1):
             _call("prctl", _PR_CAPBSET_DROP, capability, 0, 0, 0)
@@ -148,7 +148,7 @@ def _wait_for(tool: int) -> int:
 
 
 def _main(arguments: list[str]) -> None:
-    separator, folder = arguments.index("--"), os.getcwd()
+    separator, directory = arguments.index("--"), os.getcwd()
     os.chdir("/")
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, {*_STOP_SIGNALS, signal.SIGCHLD})
@@ -156,7 +156,7 @@ def _main(arguments: list[str]) -> None:
     _mount(list(map(os.fsencode, arguments[:separator])))
     init = _start_init()
     if not (tool := os.fork()):
-        _exec_tool(arguments[separator + 1 :], folder)
+        _exec_tool(arguments[separator + 1 :], directory)
     code = _wait_for(tool)
     os.kill(init, signal.SIGKILL)
     os.waitpid(init, 0)

@@ -18,7 +18,7 @@ from foretell.system import landlock_child
 
 ELF_MAGIC = b"\x7fELF"
 _LOADERS = ("/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1")
-_IN_OPEN, _IN_QUEUE_OVERFLOW, _IN_IS_FOLDER = 0x20, 0x4000, 0x40000000
+_IN_OPEN, _IN_QUEUE_OVERFLOW, _IN_IS_DIRECTORY = 0x20, 0x4000, 0x40000000
 _EVENT = struct.Struct("iIII")
 
 
@@ -34,10 +34,10 @@ def can_confine() -> bool:
 def confine(
     argv: Sequence[str], *, read: Iterable[Path], scratch: Iterable[Path], execute: Iterable[Path]
 ) -> list[str]:
-    """Wrap `argv` so that it can use only these folders and tools, and can open no socket.
+    """Wrap `argv` so that it can use only these directories and tools, and can open no socket.
 
-    It can't write files. In `scratch`, it can create and remove folders. Links don't lead out of
-    the folders, but it can still find out whether a path exists.
+    It can't write files. In `scratch`, it can create and remove directories. Links don't lead out
+    of the directories, but it can still find out whether a path exists.
 
     The tools can't use shared libraries. Even so, some need the system's loader, which can start
     any executable that it can read. So `read` must have no file that starts with `ELF_MAGIC`.
@@ -49,21 +49,21 @@ def confine(
 
 
 class OpenedFiles:
-    """Records which files in some folders below `root` any process opens. Source: inotify(7).
+    """Records which files in some directories below `root` any process opens. Source: inotify(7).
 
     Raises Unavailable if the kernel can't record all of them.
     """
 
-    def __init__(self, root: Path, folders: Iterable[str]) -> None:
+    def __init__(self, root: Path, directories: Iterable[str]) -> None:
         libc = ctypes.CDLL(None)
         self._descriptor = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        self._folders = {
-            libc.inotify_add_watch(self._descriptor, bytes(root / folder), _IN_OPEN): folder
-            for folder in folders
+        self._directories = {
+            libc.inotify_add_watch(self._descriptor, bytes(root / directory), _IN_OPEN): directory
+            for directory in directories
         }
-        if -1 in self._folders:
+        if -1 in self._directories:
             self.close()
-            raise Unavailable("cannot watch more folders: raise the limits in fs.inotify")
+            raise Unavailable("cannot watch more directories: raise the limits in fs.inotify")
 
     def close(self) -> None:
         """Stop recording."""
@@ -85,6 +85,6 @@ class OpenedFiles:
             position += _EVENT.size + length
             if mask & _IN_QUEUE_OVERFLOW:
                 raise Unavailable("too many files were opened: raise the limits in fs.inotify")
-            if mask & _IN_OPEN and not mask & _IN_IS_FOLDER:
+            if mask & _IN_OPEN and not mask & _IN_IS_DIRECTORY:
                 name = os.fsdecode(events[position - length : position].rstrip(b"\0"))
-                yield posixpath.join(self._folders[watch], name)
+                yield posixpath.join(self._directories[watch], name)

@@ -1,7 +1,7 @@
-"""Make a folder safe to use after untrusted code has written to it.
+"""Make a directory safe to use after untrusted code has written to it.
 
-While no such code runs, the folder has only plain files, folders, and links that stay inside of it.
-So whatever Foretell opens there is in the folder, and doesn't block.
+While no such code runs, the directory has only plain files, directories, and links that stay inside
+of it. So whatever Foretell opens there is in the directory, and doesn't block.
 """
 
 import os
@@ -17,7 +17,7 @@ _DEAD_END: Final = "/dev/null/"
 def disable_links(root: Path) -> None:
     """Turn the links that may lead out of `root` into dead ends, and delete pipes and sockets.
 
-    `root` must be a real path. Raises OSError if a part of the folder can't be checked.
+    `root` must be a real path. Raises OSError if a part of the directory can't be checked.
     """
     for path in _list_special_files(root):
         if not path.is_symlink():
@@ -46,13 +46,13 @@ def _redirect(link: Path, target: str) -> None:
 
 
 def _list_special_files(root: Path) -> Iterator[Path]:
-    """Yield everything below `root` that is neither a plain file nor a folder."""
+    """Yield everything below `root` that is neither a plain file nor a directory."""
     pending = [str(root)]
     while pending:
-        folder = pending.pop()
-        if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
-            os.chmod(folder, 0o700)
-        for entry in list(os.scandir(folder)):
+        directory = pending.pop()
+        if not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
+            os.chmod(directory, 0o700)
+        for entry in list(os.scandir(directory)):
             if entry.is_dir(follow_symlinks=False):
                 pending.append(entry.path)
             elif not entry.is_file(follow_symlinks=False):

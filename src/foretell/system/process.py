@@ -30,7 +30,7 @@ from foretell.system import process_tree
 from foretell.system.child_process import ChildProcess
 from foretell.system.confinement import Confinement
 from foretell.system.links import disable_links, restore_links
-from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
+from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_directory
 from foretell.system.tool_log import describe_command, log_tool, report_activity
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -171,7 +171,7 @@ async def run(  # noqa: PLR0913 - all but two have defaults
 ) -> CompletedProcess:
     """Run a tool to completion. Its environment is only `env`, PATH, LANG and OWNER_ENV_VAR.
 
-    Without `cwd`, it starts in the scratch folder, so paths in `argv` must be absolute. Our own
+    Without `cwd`, it starts in the scratch directory, so paths in `argv` must be absolute. Our own
     working directory can be the checkout of a pull request, and tools load code and
     configuration from theirs. If `argv` starts with a wrapper, `name` is the tool for the log.
 
@@ -180,7 +180,7 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     """
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
     environment["PATH"] = _get_absolute_search_path(environment)
-    environment[OWNER_ENV_VAR] = str(get_scratch_folder())
+    environment[OWNER_ENV_VAR] = str(get_scratch_directory())
     executable = _find_executable(argv[0], environment)
     command = _add_limits([executable, *argv[1:]], limits)
     child = _Child(name.partition(" ")[0] or argv[0], limits, supervisor)
@@ -189,14 +189,14 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     name, started = name or describe_command(argv), monotonic()
     try:
         with report_activity(name):
-            return await child.run(command, stdin, cwd or get_scratch_folder(), environment)
+            return await child.run(command, stdin, cwd or get_scratch_directory(), environment)
     finally:
         log_tool(name, monotonic() - started)
         await _change_links(disable_links, work)
 
 
 async def _change_links(change: Callable[[Path], None], work: Path | None) -> None:
-    """Change the links in a confined tool's folder. If that fails, take the folder away."""
+    """Change the links in a confined tool's directory. If that fails, take the directory away."""
     if work is None:
         return
     try:
@@ -204,7 +204,7 @@ async def _change_links(change: Callable[[Path], None], work: Path | None) -> No
     except (OSError, ValueError) as error:
         with suppress(FileNotFoundError):
             work.rename(work.with_suffix(".rejected"))
-        message = "the working folder has a path or a link that is too long, or invalid"
+        message = "the working directory has a path or a link that is too long, or invalid"
         raise ProcessError(message) from error
 
 

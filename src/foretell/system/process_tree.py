@@ -3,10 +3,11 @@
 A child is the leader of its own session. The processes that it starts are in that session, or are
 its descendants. A daemon in a new session whose parent has ended isn't found.
 
-`scratch` also runs this file as a cleanup script: `process_tree.py VARIABLE FOLDER`. The script
+`scratch` also runs this file as a cleanup script: `process_tree.py VARIABLE DIRECTORY`. The script
 waits until standard input closes. Then it kills all processes whose environment has
-VARIABLE=FOLDER, and deletes FOLDER and the staging folders that symlinks in FOLDER point to (see
-`scratch.make_staging_dir`). To start fast, this file imports only the standard library.
+VARIABLE=DIRECTORY, and deletes DIRECTORY and the staging directories that symlinks in DIRECTORY
+point to (see `scratch.make_staging_dir`). To start fast, this file imports only the standard
+library.
 """
 
 import os
@@ -163,24 +164,24 @@ def _read_process(pid: int) -> _Process | None:
     return _Process(parent, session, resident_pages * _PAGE_BYTES, fields[0] in b"ZX")
 
 
-def remove_folder(folder: Path) -> None:
-    """Delete a folder, even a read-only one. Follows no links, and ignores errors."""
+def remove_directory(directory: Path) -> None:
+    """Delete a directory, even a read-only one. Follows no links, and ignores errors."""
     with suppress(OSError, RecursionError):
-        shutil.rmtree(folder, ignore_errors=True)
-        for _, _, _, descriptor in os.fwalk(folder):
+        shutil.rmtree(directory, ignore_errors=True)
+        for _, _, _, descriptor in os.fwalk(directory):
             os.chmod(descriptor, 0o700)
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
-def _clean_up(variable: str, folder: str) -> None:
+def _clean_up(variable: str, directory: str) -> None:
     """Wait until the parent closes stdin, then kill its children and delete its temporary files."""
     sys.stdin.buffer.read()
     staging_dirs: set[Path] = set()
     for _ in range(_CLEANUP_PASSES):
-        kill_by_env_var(variable, folder)
-        staging_dirs |= {link.resolve() for link in Path(folder).glob(f"*{STAGING_SUFFIX}")}
-        for path in (*staging_dirs, Path(folder)):
-            remove_folder(path)
+        kill_by_env_var(variable, directory)
+        staging_dirs |= {link.resolve() for link in Path(directory).glob(f"*{STAGING_SUFFIX}")}
+        for path in (*staging_dirs, Path(directory)):
+            remove_directory(path)
         time.sleep(_CLEANUP_INTERVAL_SECONDS)
 
 

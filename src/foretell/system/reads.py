@@ -26,7 +26,7 @@ _PATH_TO_PARENT = re.compile(rb"\.(?<![\w.-]\.)\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.
 
 
 class FrozenCheckout:
-    """A checkout that doesn't change, so that its links, folders and files are read only once.
+    """A checkout that doesn't change, so that its links, directories and files are read only once.
 
     `root` is a path without symbolic links.
     """
@@ -34,7 +34,7 @@ class FrozenCheckout:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.resolve = cache(self._resolve)
-        self.list_entries = cache(lambda folder: tuple(list_entries(root, folder)))
+        self.list_entries = cache(lambda directory: tuple(list_entries(root, directory)))
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
         self.known_steps: dict[Hashable, Reads] = {}
         self._read_link = cache(partial(_read_link, root))
@@ -65,7 +65,7 @@ class FrozenCheckout:
         return current, tuple(entries)
 
     def _find_paths_to_parents(self, path: str) -> list[str] | None:
-        """Return the paths such as `../base` in a file, or None for a folder."""
+        """Return the paths such as `../base` in a file, or None for a directory."""
         file = f"{self.root}/{path}"
         if path.endswith(".md") or not os.path.isfile(file):
             return None if os.path.isdir(file) else []
@@ -89,8 +89,8 @@ def _read_link(root: Path, path: str) -> str | None:
 class Reads:
     """The paths that one step has read in a checkout.
 
-    `paths` has each file, folder and link that the step used, and those that it needed but didn't
-    find. `searched` has the folders in which it also looked for other entries.
+    `paths` has each file, directory and link that the step used, and those that it needed but
+    didn't find. `searched` has the directories in which it also looked for other entries.
     """
 
     def __init__(self, checkout: Path | FrozenCheckout) -> None:
@@ -100,10 +100,10 @@ class Reads:
         self.paths: set[str] = set()
         self.searched: set[str] = set()
         self.excluded: set[str] = set()
-        """The files and folders that the deployer finds, and leaves out on purpose."""
+        """The files and directories that the deployer finds, and leaves out on purpose."""
 
     def add(self, path: str) -> str | None:
-        """Record a path, and each folder and link that leads to it.
+        """Record a path, and each directory and link that leads to it.
 
         Return the path without links, or None if it leads out of the checkout.
         """
@@ -123,10 +123,10 @@ class Reads:
             self.searched |= own.searched
             self.excluded |= own.excluded
 
-    def list_files(self, folder: str) -> Sequence[str]:
-        """Record that a folder is searched, and return the files and links below it."""
-        self.searched.add(folder)
-        return self._snapshot.list_entries(folder)
+    def list_files(self, directory: str) -> Sequence[str]:
+        """Record that a directory is searched, and return the files and links below it."""
+        self.searched.add(directory)
+        return self._snapshot.list_entries(directory)
 
     def add_files(self, pattern: str) -> list[str]:
         """Record and return the files at or below a path, or those that links there lead to.
@@ -165,43 +165,43 @@ class Reads:
     def _expand(self, pattern: str) -> list[str]:
         prefix, *variable = _VARIABLE_START.split(pattern, maxsplit=1)
         parent, _, name = prefix.rpartition("/")
-        if not variable or (folder := self.add(parent)) is None:
+        if not variable or (directory := self.add(parent)) is None:
             return [pattern]
-        start = posixpath.join(folder, name)
-        return [file for file in self.list_files(folder) if file.startswith(start)]
+        start = posixpath.join(directory, name)
+        return [file for file in self.list_files(directory) if file.startswith(start)]
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
     """The differences between the checkouts `base` and `head`.
 
-    `files` are the added, removed and modified files, links and submodules. `folders` has all
-    folders above them. `paths` has `files`, and the folders that only one checkout has.
+    `files` are the added, removed and modified files, links and submodules. `directories` has all
+    directories above them. `paths` has `files`, and the directories that only one checkout has.
     """
 
     base: Path
     head: Path
     files: frozenset[str]
-    folders: frozenset[str]
+    directories: frozenset[str]
     paths: frozenset[str]
 
     @classmethod
     def from_files(cls, base: Path, head: Path, files: Iterable[str]) -> Self:
         """Return the changes, given the files that differ."""
-        files, folders = frozenset(files), set[str]()
+        files, directories = frozenset(files), set[str]()
         for path in files:
-            while path and (path := posixpath.dirname(path)) not in folders:
-                folders.add(path)
+            while path and (path := posixpath.dirname(path)) not in directories:
+                directories.add(path)
         added_or_removed = (
-            folder
-            for folder in folders
-            if os.path.isdir(base / folder) != os.path.isdir(head / folder)
+            directory
+            for directory in directories
+            if os.path.isdir(base / directory) != os.path.isdir(head / directory)
         )
-        return cls(base, head, files, frozenset(folders), files.union(added_or_removed))
+        return cls(base, head, files, frozenset(directories), files.union(added_or_removed))
 
 
-def compare_folders(base: Path, head: Path) -> set[str]:
-    """Return the files and links that differ, and the empty folders that only one side has."""
+def compare_directories(base: Path, head: Path) -> set[str]:
+    """Return the files and links that differ, and the empty directories that only one side has."""
     before, after = (set(list_entries(root, "")) for root in (base, head))
     modified = {path for path in before & after if not _is_same_entry(base / path, head / path)}
     return (before ^ after) | modified

@@ -42,7 +42,7 @@ from foretell.system.process import (
     isolate_network,
 )
 from foretell.system.sandbox_child import NO_ENTRY_POINT, handle_pickled_call
-from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_folder
+from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_directory
 
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
@@ -329,8 +329,8 @@ class _Child:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            cwd=get_scratch_folder(),
-            env={OWNER_ENV_VAR: str(get_scratch_folder())},
+            cwd=get_scratch_directory(),
+            env={OWNER_ENV_VAR: str(get_scratch_directory())},
         )
 
     async def _connect_pipes(self, process: ChildProcess) -> None:

@@ -1,4 +1,4 @@
-"""Read the JSON schemas of custom resources from a folder or a URL.
+"""Read the JSON schemas of custom resources from a directory or a URL.
 
 The layout is that of https://github.com/datreeio/CRDs-catalog: `GROUP/KIND_VERSION.json`.
 """
@@ -41,10 +41,10 @@ class SchemaCatalog:
         return response.body if response.status == 200 else b""
 
 
-def _read_file(folder: Path, name: str) -> bytes:
+def _read_file(directory: Path, name: str) -> bytes:
     try:
-        return (folder / name).read_bytes()
+        return (directory / name).read_bytes()
     except OSError as error:
-        if isinstance(error, FileNotFoundError) and folder.is_dir():
+        if isinstance(error, FileNotFoundError) and directory.is_dir():
             return b""
-        raise InvalidRequest(f"{folder}: {error.strerror}") from error
+        raise InvalidRequest(f"{directory}: {error.strerror}") from error

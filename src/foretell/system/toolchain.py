@@ -52,13 +52,13 @@ _SHIM_LIMITS: Final = Limits(timedelta(seconds=30), 1024**3, 65_536, network=Tru
 class ExternalTool:
     """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't.
 
-    `folder_variable` is an environment variable with a folder that is searched before PATH.
+    `directory_variable` is an environment variable with a directory that is searched before PATH.
     """
 
     name: str
     advice: str
     alternatives: tuple[str, ...] = ()
-    folder_variable: str = ""
+    directory_variable: str = ""
 
 
 HELM: Final = ExternalTool("helm", "Install helm 3.17 or newer on PATH, or set FORETELL_HELM")
@@ -159,8 +159,8 @@ class Toolchain:
         """
         if configured := self._paths.get(tool):
             return configured
-        folder = os.environ.get(tool.folder_variable)
-        if folder and (installed := search_path(os.path.join(folder, tool.name))):
+        directory = os.environ.get(tool.directory_variable)
+        if directory and (installed := search_path(os.path.join(directory, tool.name))):
             return installed
         for name in (tool.name, *tool.alternatives):
             if installed := search_path(name):
@@ -170,7 +170,7 @@ class Toolchain:
     async def _follow_shim(self, path: Path) -> Path:
         """Return the tool behind a shim of mise or asdf, which needs the user's environment.
 
-        It's asked in the home folder, because a checkout could name any file as a version.
+        It's asked in the home directory, because a checkout could name any file as a version.
         """
         if path.parent.name == "shims" and path not in self._shims:
             found = path
@@ -243,13 +243,15 @@ async def download_executable(channel: "Channel", archive: PackageFile, destinat
     """
     from foretell.system.conda import download, unpack_file
 
-    folder = "bin" if archive.is_in_channel else "controller-tools/envtest"
+    directory = "bin" if archive.is_in_channel else "controller-tools/envtest"
     content = await download(archive.locate(channel))
     await asyncio.to_thread(verify_checksum, content, archive)
     try:
         with make_staging_dir(destination.parent) as staging_dir:
             executable = staging_dir / destination.name
-            await asyncio.to_thread(unpack_file, content, f"{folder}/{executable.name}", executable)
+            await asyncio.to_thread(
+                unpack_file, content, f"{directory}/{executable.name}", executable
+            )
             executable.chmod(0o755)
             executable.replace(destination)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Work with untrusted folders: no path and no link may lead out of them."""
+"""Work with untrusted directories: no path and no link may lead out of them."""
 
 import os
 import posixpath
@@ -20,18 +20,18 @@ def find_work_tree(path: Path) -> Path:
 
     Links are not followed. Raises InvalidRequest if the path isn't in a work tree.
     """
-    for folder in (path, *path.parents):
-        if (folder / ".git").exists():
-            return folder
+    for directory in (path, *path.parents):
+        if (directory / ".git").exists():
+            return directory
     raise InvalidRequest(
         f"{path} is not in a git repository: change to your repository, or run `git init`"
     )
 
 
-def is_inside_any(path: Path, folders: Iterable[Path]) -> bool:
-    """Return whether `path` is one of the folders or in one of them, with all links resolved."""
+def is_inside_any(path: Path, directories: Iterable[Path]) -> bool:
+    """Return whether `path` is one of the directories or inside one, with all links resolved."""
     resolved = path.resolve()
-    return any(resolved.is_relative_to(folder.resolve()) for folder in folders)
+    return any(resolved.is_relative_to(directory.resolve()) for directory in directories)
 
 
 def safe_join(root: Path, relative: str) -> Path:
@@ -91,16 +91,16 @@ def _resolve(path: str) -> Path:
 def safe_join_tree(root: Path, relative: str) -> Path:
     """Like `safe_join`, but also reject symlinks below the path that lead outside `root`.
 
-    Call it before you pass a folder to a tool that follows symlinks, such as Helm.
+    Call it before you pass a directory to a tool that follows symlinks, such as Helm.
     """
     top = safe_join(root, relative)
     pending, checked = [top], set[Path]()
     while pending:
-        folder = pending.pop()
-        if folder in checked or not folder.is_dir():
+        directory = pending.pop()
+        if directory in checked or not directory.is_dir():
             continue
-        checked.add(folder)
-        for entry in list(os.scandir(folder)):
+        checked.add(directory)
+        for entry in list(os.scandir(directory)):
             if entry.is_symlink():
                 pending.append(safe_join(root, os.path.relpath(entry, root.resolve())))
             elif entry.is_dir():
@@ -108,62 +108,62 @@ def safe_join_tree(root: Path, relative: str) -> Path:
     return top
 
 
-def make_private_folder(folder: Path) -> None:
-    """Create the folder, or restrict an existing one, so that only this user can enter it.
+def make_private_directory(directory: Path) -> None:
+    """Create the directory, or restrict an existing one, so that only this user can enter it.
 
-    A folder of another user, or a shared one such as /tmp, isn't changed.
+    A directory of another user, or a shared one such as /tmp, isn't changed.
     """
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    status = folder.stat()
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    status = directory.stat()
     if status.st_uid == os.geteuid() and not status.st_mode & stat.S_ISVTX:
-        folder.chmod(0o700)
+        directory.chmod(0o700)
 
 
-def publish_read_only(staging_dir: Path, folder: Path) -> Path:
-    """Rename `staging_dir` to `folder`, make it read-only and private, and return `folder`.
+def publish_read_only(staging_dir: Path, directory: Path) -> Path:
+    """Rename `staging_dir` to `directory`, make it read-only and private, and return `directory`.
 
-    If another process has created `folder` meanwhile, that process's files are kept.
+    If another process has created `directory` meanwhile, that process's files are kept.
     """
     for entry in list(_walk(str(staging_dir))):
         os.chmod(entry, stat.S_IMODE(entry.stat().st_mode) & 0o500)
     try:
-        staging_dir.rename(folder)
+        staging_dir.rename(directory)
     except OSError:
-        if not folder.is_dir():
+        if not directory.is_dir():
             raise
-        return folder
-    # A read-only folder cannot be moved, so this comes last.
-    folder.chmod(0o500)
-    return folder
+        return directory
+    # A read-only directory cannot be moved, so this comes last.
+    directory.chmod(0o500)
+    return directory
 
 
-def remove_read_only(folder: Path) -> None:
-    """Delete a read-only folder, if it exists. Other processes never see it partly deleted."""
-    with make_staging_dir(folder.parent) as trash, suppress(FileNotFoundError):
-        folder.chmod(0o700)
-        folder.rename(trash / "tree")
+def remove_read_only(directory: Path) -> None:
+    """Delete a read-only directory, if it exists. Other processes never see it partly deleted."""
+    with make_staging_dir(directory.parent) as trash, suppress(FileNotFoundError):
+        directory.chmod(0o700)
+        directory.rename(trash / "tree")
 
 
-def is_empty_folder(path: Path) -> bool:
-    """Return whether a path is an empty folder, which in a checkout is a submodule."""
+def is_empty_directory(path: Path) -> bool:
+    """Return whether a path is an empty directory, which in a checkout is a submodule."""
     return os.path.isdir(path) and not os.listdir(path)
 
 
 def list_submodules(checkout: Path, top: str) -> list[str]:
     """Return the submodules at or below `top`, relative to the checkout."""
-    return [path for path in list_entries(checkout, top) if is_empty_folder(checkout / path)]
+    return [path for path in list_entries(checkout, top) if is_empty_directory(checkout / path)]
 
 
 def list_entries(root: Path, top: str) -> Iterator[str]:
-    """Yield the files, links and empty folders below `top`. A submodule is an empty folder."""
+    """Yield the files, links and empty directories below `top`. A submodule counts as empty."""
     pending = [top] if os.path.isdir(root / top) else []
     while pending:
-        folder = pending.pop()
-        entries = list(os.scandir(root / folder))
-        if folder and not entries:
-            yield folder
+        directory = pending.pop()
+        entries = list(os.scandir(root / directory))
+        if directory and not entries:
+            yield directory
         for entry in entries:
-            path = posixpath.join(folder, entry.name)
+            path = posixpath.join(directory, entry.name)
             if entry.is_dir(follow_symlinks=False):
                 pending.append(path)
             else:
@@ -171,7 +171,7 @@ def list_entries(root: Path, top: str) -> Iterator[str]:
 
 
 def copy_entries(source: Path, names: Iterable[str], destination: Path) -> None:
-    """Copy files and links, and folders without their content. Skip names that don't exist."""
+    """Copy files and links, and directories without their content. Skip names that don't exist."""
     for name in names:
         path, copy = source / name, destination / name
         if path.is_symlink() or path.is_file():
@@ -189,9 +189,9 @@ def link_or_copy(source: str, destination: str) -> None:
         shutil.copy2(source, destination)
 
 
-def _walk(folder: str) -> Iterator[os.DirEntry[str]]:
-    """Yield everything below `folder` except links."""
-    pending = [folder]
+def _walk(directory: str) -> Iterator[os.DirEntry[str]]:
+    """Yield everything below `directory` except links."""
+    pending = [directory]
     while pending:
         for entry in list(os.scandir(pending.pop())):
             if entry.is_dir(follow_symlinks=False):

@@ -67,7 +67,7 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
     ("Could not retrieve the list of available", "check the provider's source and version"),
     ("Inconsistent dependency lock file", "run init in the repository and commit the lock file"),
     ("No valid credential sources", "add the variables with the credentials to env, or HOME"),
-    ("failed to get shared config profile", "profiles are in your home folder: add HOME to env"),
+    ("failed to get shared config profile", "profiles are in your home directory: add HOME to env"),
     (
         "Failed to download module",
         "for a private module, add git's credentials to env: HOME, SSH_AUTH_SOCK or GIT_CONFIG_…",

@@ -92,7 +92,7 @@ class CommandFailed(Exception):
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Terraform:
-    """Runs `command` in the root module `folder`. A step that fails raises CommandFailed.
+    """Runs `command` in the root module `directory`. A step that fails raises CommandFailed.
 
     `limits.timeout` applies to all commands together. Without a `lock_timeout`, the state isn't
     locked. Once `supervisor.stopping` is set, the running step is stopped and no other starts.
@@ -102,7 +102,7 @@ class Terraform:
     """
 
     command: tuple[str, ...]
-    folder: Path
+    directory: Path
     environment: Mapping[str, str]
     limits: Limits
     lock_timeout: timedelta | None = None
@@ -223,7 +223,7 @@ class Terraform:
         return await run(
             [*self.command, subcommand, *arguments],
             limits=limits,
-            cwd=self.folder,
+            cwd=self.directory,
             env={**self.environment, **AUTOMATION_ENV},
             supervisor=self.supervisor,
         )

@@ -1,4 +1,4 @@
-"""Keep the fingerprints of plans in the cache folder, one file per plan hash.
+"""Keep the fingerprints of plans in the cache directory, one file per plan hash.
 
 `foretell apply` only uses them to explain why two plan hashes differ, so errors in reading or
 writing them are ignored. The files travel between CI jobs. So they're signed, and they don't

@@ -15,7 +15,7 @@ from foretell.terraform.graph.outputs import list_saved_outputs
 from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, StateBackend
 from foretell.terraform.plan.stack_result import ReadOutput
-from foretell.terraform.stack import digest_folder
+from foretell.terraform.stack import digest_directory
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
 _REMOVED_WITH_PROVISIONER: Final = re.compile(r'(?s)(?>.*?\bremoved\s*+[{/"]).*\bprovisioner\b')
@@ -34,13 +34,13 @@ def read_installation(module: Path, data_dir: Path, workspace: str | None, top: 
     return StackSetup(
         read_backend(data_dir, workspace),
         _read_provider_locks(module / LOCK_FILE),
-        {path.name: digest("module1", digest_folder(path)) for path in downloads.glob("*/")},
+        {path.name: digest("module1", digest_directory(path)) for path in downloads.glob("*/")},
         _has_provisioner_in_removed_block(module, data_dir, top),
     )
 
 
 def read_backend(data_dir: Path, workspace: str | None) -> StateBackend:
-    """Return the backend that `init` has recorded in the data folder, with its set values."""
+    """Return the backend that `init` has recorded in the data directory, with its set values."""
     workspace = workspace or DEFAULT_WORKSPACE
     try:
         backend = json.loads(_read_text(data_dir / "terraform.tfstate"))["backend"]
@@ -94,27 +94,27 @@ def _has_provisioner_in_removed_block(module: Path, data_dir: Path, top: Path) -
     This searches the modules' files, because a plan omits `removed` blocks.
     """
     try:
-        texts = _read_module_files(list_module_folders(module, data_dir, top))
+        texts = _read_module_files(list_module_directories(module, data_dir, top))
         return any(map(_REMOVED_WITH_PROVISIONER.match, texts))
     except (OSError, ValueError, KeyError, TypeError, RecursionError):
         return True
 
 
-def list_module_folders(root: Path, data_dir: Path, top: Path) -> set[Path]:
+def list_module_directories(root: Path, data_dir: Path, top: Path) -> set[Path]:
     """Return the root module and the installed ones. Raises AgentRejected for one outside `top`."""
     manifest = data_dir / "modules/modules.json"
     modules = json.loads(manifest.read_bytes())["Modules"] if manifest.exists() else None
-    folders = {root, *(root / module["Dir"] for module in modules or ())}
-    if not all(is_inside_any(folder, [top]) for folder in folders):
+    directories = {root, *(root / module["Dir"] for module in modules or ())}
+    if not all(is_inside_any(directory, [top]) for directory in directories):
         raise AgentRejected(
             "a module is outside of the stack's copy: start its `source` with ./ or ../"
         )
-    return folders
+    return directories
 
 
-def _read_module_files(folders: Iterable[Path]) -> Iterator[str]:
+def _read_module_files(directories: Iterable[Path]) -> Iterator[str]:
     """Yield the text of each configuration file of the modules."""
-    for file in (file for folder in folders for file in folder.glob("[!.]*")):
+    for file in (file for directory in directories for file in directory.glob("[!.]*")):
         if file.name.endswith(CONFIGURATION_SUFFIXES) and not file.is_dir():
             text = file.read_text("utf-8", "replace")
             yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)

@@ -15,7 +15,7 @@ from typing import Final
 
 from foretell.system.confinement import Confinement
 from foretell.system.process import Limits, ProcessError, run
-from foretell.system.scratch import list_scratch_folders
+from foretell.system.scratch import list_scratch_directories
 from foretell.system.tree import is_inside_any
 
 FORGE_TOKEN_VARIABLES: Final = frozenset(
@@ -31,8 +31,8 @@ _CONTAINER_SOCKETS: Final = ("docker.sock", "containerd", "podman", "crio")
 _SERVICE_SOCKETS: Final = ("dbus", "systemd/private", "user/{uid}/bus", "user/{uid}/systemd")
 _TMP, _SHARED_MEMORY = Path("/tmp").resolve(), Path("/dev/shm").resolve()
 _PYTHON_PREFIXES: Final = Path(sys.prefix), Path(sys.base_prefix)
-_TOOL_FOLDERS: Final = (".aws", ".azure", ".config/gcloud", ".kube", ".terraform.d")
-"""The folders below HOME in which credential helpers and Terraform keep their caches."""
+_TOOL_DIRECTORIES: Final = (".aws", ".azure", ".config/gcloud", ".kube", ".terraform.d")
+"""The directories below HOME in which credential helpers and Terraform keep their caches."""
 _JOB_FILE_VARIABLES: Final = tuple(
     f"GITHUB_{name}" for name in ("ENV", "PATH", "OUTPUT", "STATE", "STEP_SUMMARY")
 )
@@ -53,9 +53,11 @@ async def can_isolate() -> bool:
     return completed.returncode == 0
 
 
-def list_git_folders(*folders: Path) -> tuple[Path, ...]:
-    """Return git's folders around `folders`. A checkout leaves a token in the configs there."""
-    paths = {parent / ".git" for folder in folders for parent in (folder, *folder.parents)}
+def list_git_directories(*directories: Path) -> tuple[Path, ...]:
+    """Return the git directories around these. A checkout leaves a token in their configs."""
+    paths = {
+        parent / ".git" for directory in directories for parent in (directory, *directory.parents)
+    }
     for file in list(filter(os.path.isfile, paths)):  # of a submodule or a linked work tree
         with suppress(OSError, ValueError):
             own = file.parent / file.read_text().removeprefix("gitdir:").strip()
@@ -73,73 +75,76 @@ def confine_plan(
 ) -> Confinement:
     """Return the confinement of code that nobody has approved. Call it before that code runs.
 
-    Terraform can write to `work`, to `tmp`, and to the folders that `environment` names, because
-    credential helpers update theirs. It gets a /tmp of its own next to `work`, in which the entries
-    of the real one are read-only. `private` are the files and folders with secrets. Of these, it
-    sees only the `needed` paths, and those that `environment` names.
+    Terraform can write to `work`, to `tmp`, and to the directories that `environment` names,
+    because credential helpers update theirs. It gets a /tmp of its own next to `work`, in which the
+    entries of the real one are read-only. `private` are the files and directories with secrets. Of
+    these, it sees only the `needed` paths, and those that `environment` names.
     """
     replaced = {path: work.with_name(path.name) for path in (_TMP, _SHARED_MEMORY) if path.is_dir()}
-    for folder in replaced.values():
-        folder.mkdir(exist_ok=True)
+    for directory in replaced.values():
+        directory.mkdir(exist_ok=True)
     named = _list_paths(environment.values())
     homes = _list_paths([environment.get("HOME", "")])
-    caches = [home / name for home in homes for name in _TOOL_FOLDERS]
-    folders = _select_writable(path for path in (*named, *caches) if path not in homes)
-    # Below such a folder, an earlier plan could have left a link.
-    outermost = [path for path in (*named, *caches) if set(folders).isdisjoint(path.parents)]
-    hidden = *private, *list_scratch_folders(), *_list_escapes(environment), *_list_job_files()
+    caches = [home / name for home in homes for name in _TOOL_DIRECTORIES]
+    directories = _select_writable(path for path in (*named, *caches) if path not in homes)
+    # Below such a directory, an earlier plan could have left a link.
+    outermost = [path for path in (*named, *caches) if set(directories).isdisjoint(path.parents)]
+    hidden = *private, *list_scratch_directories(), *_list_escapes(environment), *_list_job_files()
     return Confinement(
         hidden=_resolve(hidden),
         read_only=_resolve([Path("/"), *_PYTHON_PREFIXES, *_list_tools(), *needed]),
-        writable=_resolve([work, tmp, *(path for path in outermost if path in folders)]),
+        writable=_resolve([work, tmp, *(path for path in outermost if path in directories)]),
         visible=(*_resolve(outermost), *_list_temporary_entries()),
         replaced=tuple(replaced.items()),
         work=work,
     )
 
 
-def confine_apply(confinement: Confinement, state_folder: Path | None) -> Confinement:
-    """Return a plan's confinement for its approved apply, which can write to more folders.
+def confine_apply(confinement: Confinement, state_directory: Path | None) -> Confinement:
+    """Return a plan's confinement for its approved apply, which can write to more directories.
 
-    These are the folder of a local state, and the folders in /tmp.
+    These are the directory of a local state, and the directories in /tmp.
     """
     temporary = (path for path in confinement.visible if path.parent == _TMP)
-    folders = _select_writable(path for path in temporary if not path.is_relative_to(Path.home()))
-    if state_folder and create_state_folder(state_folder, confinement):
-        folders.append(state_folder.resolve())
-    return allow_writing(confinement, folders)
+    directories = _select_writable(
+        path for path in temporary if not path.is_relative_to(Path.home())
+    )
+    if state_directory and create_state_directory(state_directory, confinement):
+        directories.append(state_directory.resolve())
+    return allow_writing(confinement, directories)
 
 
-def create_state_folder(folder: Path, confinement: Confinement | None) -> bool:
-    """Create the folder that a backend names, unless it's private or for tools."""
-    if is_inside_any(folder, [*(confinement.hidden if confinement else ()), *_list_tools()]):
+def create_state_directory(directory: Path, confinement: Confinement | None) -> bool:
+    """Create the directory that a backend names, unless it's private or for tools."""
+    if is_inside_any(directory, [*(confinement.hidden if confinement else ()), *_list_tools()]):
         return False
     with suppress(OSError):  # Terraform says that it's missing
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
     return True
 
 
-def allow_writing(confinement: Confinement, folders: Sequence[Path]) -> Confinement:
-    """Return the confinement with more writable folders. They must be real paths."""
-    replaced = tuple(pair for pair in confinement.replaced if pair[0] not in folders)
-    return replace(confinement, writable=(*confinement.writable, *folders), replaced=replaced)
+def allow_writing(confinement: Confinement, directories: Sequence[Path]) -> Confinement:
+    """Return the confinement with more writable directories. They must be real paths."""
+    replaced = tuple(pair for pair in confinement.replaced if pair[0] not in directories)
+    return replace(confinement, writable=(*confinement.writable, *directories), replaced=replaced)
 
 
-def _select_writable(folders: Iterable[Path]) -> list[Path]:
-    """Return the folders that are apart from the tools that Foretell and the job run later."""
+def _select_writable(directories: Iterable[Path]) -> list[Path]:
+    """Return the directories that are apart from the tools that Foretell and the job run later."""
     tools = _list_tools()
     guarded = *tools, Path.home(), *_list_paths([os.environ.get("RUNNER_TEMP", "")])
     around = {up for path in (*guarded, *_resolve(guarded)) for up in (path, *path.parents)}
     inside = set(_resolve(tools))
     return [
-        folder
-        for folder in filter(os.path.isdir, folders)
-        if around.isdisjoint((folder, real := folder.resolve())) and inside.isdisjoint(real.parents)
+        directory
+        for directory in filter(os.path.isdir, directories)
+        if around.isdisjoint((directory, real := directory.resolve()))
+        and inside.isdisjoint(real.parents)
     ]
 
 
 def _list_tools() -> list[Path]:
-    """Return the folders of Foretell's own code, and of tools such as git and OPA."""
+    """Return the directories of Foretell's own code, and of tools such as git and OPA."""
     python = [prefix / name for prefix in _PYTHON_PREFIXES for name in ("bin", "lib")]
     searched = _list_paths([*os.get_exec_path(), *(set(sys.path) - {os.getcwd()})])
     return [*python, *searched, Path(__file__).parents[1]]
@@ -170,9 +175,9 @@ def _list_escapes(environment: Mapping[str, str]) -> Iterator[Path]:
 def _list_job_files() -> Iterator[Path]:
     """Yield the paths at which CI runners keep a job's scripts, tokens and file variables."""
     yield from _list_paths(os.environ.get(name, "") for name in _JOB_FILE_VARIABLES)
-    if folder := os.environ.get("GITHUB_WORKSPACE"):  # other checkouts of the job
-        yield from Path(folder).glob("*/.git")
-    if folder := os.environ.get("RUNNER_TEMP"):
-        yield from (path for pattern in _RUNNER_FILES for path in Path(folder).glob(pattern))
-    if folder := os.environ.get("CI_PROJECT_DIR"):
-        yield Path(f"{folder}.tmp")
+    if directory := os.environ.get("GITHUB_WORKSPACE"):  # other checkouts of the job
+        yield from Path(directory).glob("*/.git")
+    if directory := os.environ.get("RUNNER_TEMP"):
+        yield from (path for pattern in _RUNNER_FILES for path in Path(directory).glob(pattern))
+    if directory := os.environ.get("CI_PROJECT_DIR"):
+        yield Path(f"{directory}.tmp")

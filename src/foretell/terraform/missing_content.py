@@ -1,6 +1,6 @@
 """Refuse a stack that reads content which Foretell's checkouts don't have.
 
-They have a pointer in place of each file of Git LFS, and an empty folder for each submodule.
+They have a pointer in place of each file of Git LFS, and an empty directory for each submodule.
 Terraform would deploy the pointer, or destroy the resources that it made from the submodule.
 Foretell fetches neither, because a pull request can choose their URLs.
 """
@@ -11,7 +11,7 @@ from collections.abc import Set
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.system.tree import is_empty_folder
+from foretell.system.tree import is_empty_directory
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
     VAR_FILE_SUFFIXES,
@@ -31,7 +31,7 @@ _PATH_PART = re.compile(r'(?<=["/}])[^"/{}$\n]++(?=["/${])')
 def require_content(stack: Stack) -> None:
     """Raise AgentRejected if the stack may read a file of Git LFS, or a submodule."""
     for path in stack.files:
-        if is_empty_folder(stack.tree / path):
+        if is_empty_directory(stack.tree / path):
             if _may_read(stack, f"{path}/{UNKNOWN}"):
                 raise AgentRejected(
                     f"the stack reads the submodule {path}, which Foretell doesn't check out. "
@@ -54,7 +54,7 @@ def _is_pointer(path: Path) -> bool:
 
 
 def _may_read(stack: Stack, path: str) -> bool:
-    """Return False if a path is only in a module's folder, and no code names a part of it."""
+    """Return False if a path is only in a module's directory, and no code names a part of it."""
     named = _list_named_parts(stack)
     # In `file("${path.module}/${name}")`, the name comes from other code, such as a wildcard.
     has_wildcard = any(part.endswith(("*", "*.")) for part in named)
@@ -63,7 +63,7 @@ def _may_read(stack: Stack, path: str) -> bool:
         return True
     suffixes = *CONFIGURATION_SUFFIXES, "terragrunt.hcl"
     modules = {posixpath.dirname(file) for file in stack.files if file.endswith(suffixes)}
-    module = next((folder for folder in list_parents(path) if folder in modules), None)
+    module = next((directory for directory in list_parents(path) if directory in modules), None)
     if module is None:  # the stack has it only because something refers to it
         return True
     parts = *path.removeprefix(module).split("/"), posixpath.splitext(path)[1]
@@ -71,7 +71,7 @@ def _may_read(stack: Stack, path: str) -> bool:
 
 
 def _list_named_parts(stack: Stack) -> Set[str]:
-    """Return what may be the name of a file or a folder in the stack's code, values and links."""
+    """Return what may be the name of a file or directory in the stack's code, values and links."""
     texts = [f'"{value}"' for value in stack.inputs.values()]
     for name in stack.files:
         if (stack.tree / name).is_symlink():

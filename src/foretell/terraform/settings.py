@@ -7,14 +7,14 @@ from foretell.text.urls import parse_url_or_path
 
 
 class TerraformRepositorySettings(BaseModel):
-    """The URLs and folders that a server may plan, including everything below them.
+    """The URLs and directories that a server may plan, including everything below them.
 
     List only repositories that you trust, because a Terraform plan runs their code.
     """
 
     terraform_repositories: tuple[str, ...] = ()
-    """The URLs and folders that a server may plan with Terraform, with their subpaths. A plan runs
-    their code."""
+    """The URLs and directories that a server may plan with Terraform, with their subpaths. A plan
+    runs their code."""
 
     @field_validator("terraform_repositories")
     @classmethod

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected
 from foretell.system.reads import Reads
-from foretell.system.tree import copy_entries, is_empty_folder, list_entries, safe_join
+from foretell.system.tree import copy_entries, is_empty_directory, list_entries, safe_join
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,
@@ -39,13 +39,14 @@ _GENERATED: Final = re.compile(
 _HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, ".hcl", ".hcl.json")
 _DATA_SUFFIXES: Final = (".json", ".yaml", ".yml", ".csv", ".tftpl", ".tpl", ".tmpl")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
+_DIRECTORY_DIGEST: Final = "folder"
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
     """A stack in the checkout `tree`. All other paths are relative to that.
 
-    `module` is the root module. `files` has a digest for each file, link and empty folder.
+    `module` is the root module. `files` has a digest for each file, link and empty directory.
     `states` has those of the states outside of `module`. They change with each apply of their own
     stack, so they're copied, but aren't in the scope. `unit` is set for a Terragrunt unit.
     """
@@ -70,8 +71,10 @@ class Stack:
 
     def loads_automatically(self, path: str) -> bool:
         """Return whether Terraform reads a variables file without being told to."""
-        folder, name = posixpath.split(path)
-        return bool(AUTO_VAR_FILE.search(name)) and (folder == self.module or self.unit is not None)
+        directory, name = posixpath.split(path)
+        return bool(AUTO_VAR_FILE.search(name)) and (
+            directory == self.module or self.unit is not None
+        )
 
     def with_backend(self, names: Sequence[str], values: Mapping[str, Any]) -> "Stack":
         """Return the stack with the settings of backend files, and then `values`.
@@ -89,7 +92,7 @@ class Stack:
         return replace(self, backend_files=files, backend_config={**config, **values})
 
     def copy_to(self, destination: Path) -> Path:
-        """Copy the files to a new folder in a private one, and return the root module.
+        """Copy the files to a new directory in a private one, and return the root module.
 
         They get the modes of a checkout, because `archive_file` stores those in a zip file.
         """
@@ -115,16 +118,16 @@ class Stack:
         """Return the text of a file, or "" if it's missing or outside of the checkout."""
         return _DiskTree(self.tree).read_text(path) or ""
 
-    def read_folder(self, folder: str) -> dict[str, str]:
-        """Return the text of a folder's configuration, variables and backend files, by name."""
+    def read_directory(self, directory: str) -> dict[str, str]:
+        """Return the text of a directory's configuration, variables and backend files, by name."""
         names = map(posixpath.basename, (*self.var_files, *self.backend_files))
-        return read_module_files(self.tree, folder, tuple(names))
+        return read_module_files(self.tree, directory, tuple(names))
 
 
-def read_module_files(tree: Path, folder: str, suffixes: Sequence[str] = ()) -> dict[str, str]:
-    """Like `Stack.read_folder`, with more `suffixes`. Links that leave `tree` are left out."""
+def read_module_files(tree: Path, directory: str, suffixes: Sequence[str] = ()) -> dict[str, str]:
+    """Like `Stack.read_directory`, with more `suffixes`. Links that leave `tree` are left out."""
     suffixes = *CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, *suffixes
-    files = (file for file in (tree / folder).glob("*") if file.name.endswith(suffixes))
+    files = (file for file in (tree / directory).glob("*") if file.name.endswith(suffixes))
     return {
         file.name: file.read_text("utf-8-sig", "replace")
         for file in files
@@ -133,7 +136,7 @@ def read_module_files(tree: Path, folder: str, suffixes: Sequence[str] = ()) -> 
 
 
 def is_generated(name: str) -> bool:
-    """Return whether an entry of a root module is Terraform's own: its data folder or a state."""
+    """Return whether a root module's entry is Terraform's own: its data directory or a state."""
     return name in (DATA_DIR, _UNIT_CACHE) or bool(_GENERATED.fullmatch(name))
 
 
@@ -147,18 +150,18 @@ def read_stack(
 ) -> Stack:
     """Return the stack of a root module. `var_files` are relative to that module.
 
-    It has the module's folder without nested stacks, the variables files, and each path that the
+    It has the module's directory without nested stacks, the variables files, and each path that the
     code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too,
     unless `is_standalone` is set. With the values in `environment`, a unit has only the files that
     it reads with those. Raises AgentRejected if the module or a variables file is missing.
     """
     tree = tree.resolve()
-    folder = safe_join(tree, module_path)
-    if not folder.is_dir():
+    directory = safe_join(tree, module_path)
+    if not directory.is_dir():
         raise AgentRejected(
-            f"folder {module_path} not found in the repository: check repository.path"
+            f"directory {module_path} not found in the repository: check repository.path"
         )
-    module = "/".join(folder.relative_to(tree).parts)
+    module = "/".join(directory.relative_to(tree).parts)
     var_paths = tuple(_find_file(tree, module, name, "variables file") for name in var_files)
     reads, disk = Reads(tree), _DiskTree(tree)
     search = _StackSearch(reads, module, var_paths)
@@ -176,7 +179,7 @@ def read_stack(
     states = {path: files.pop(path) for path in list(files) if _is_other_state(path, module)}
     if unit:
         units = unit, *upstreams
-        files |= {path: "folder" for item in units for path in item.markers}
+        files |= {path: _DIRECTORY_DIGEST for item in units for path in item.markers}
         unit = replace(unit, states={path for item in units for path in item.states})
         paths = (path for path in unit.states if disk.find_file(path))
         states |= {path: digest_entry(tree / path) for path in paths}
@@ -187,7 +190,7 @@ def read_stack(
 def find_version_files(tree: Path, module: str) -> Iterator[str]:
     """Yield the nearest file of each name in which a version manager looks for the version."""
     for name in (".terraform-version", ".opentofu-version"):
-        paths = (join(folder, name) for folder in (module, *list_parents(module)))
+        paths = (join(directory, name) for directory in (module, *list_parents(module)))
         yield from islice(filter(_DiskTree(tree).find_file, paths), 1)
 
 
@@ -209,35 +212,37 @@ class _DiskTree:
         with open(found, "rb") as file:
             return file.read(_MAX_SEARCHED_BYTES).decode("utf-8-sig", "replace")
 
-    def list_files(self, folder: str) -> Iterable[str]:
-        return () if Reads(self.root).add(folder) is None else list_entries(self.root, folder)
+    def list_files(self, directory: str) -> Iterable[str]:
+        return () if Reads(self.root).add(directory) is None else list_entries(self.root, directory)
 
 
 def _list_upstreams(tree: _DiskTree, unit: Unit) -> Iterator[Unit]:
     """Yield the units that a unit depends on, at any distance."""
-    pending, seen = list(unit.dependencies), {unit.folder}
+    pending, seen = list(unit.dependencies), {unit.directory}
     while pending:
-        if (folder := pending.pop()) not in seen and (upstream := read_unit(tree, folder)):
+        if (directory := pending.pop()) not in seen and (upstream := read_unit(tree, directory)):
             pending += upstream.dependencies
             yield upstream
-        seen.add(folder)
+        seen.add(directory)
 
 
 def _visit_unit(reads: Reads, unit: Unit) -> None:
-    _StackSearch(reads, unit.folder).visit([unit.folder, *unit.configs, *unit.paths])
+    _StackSearch(reads, unit.directory).visit([unit.directory, *unit.configs, *unit.paths])
     for source in unit.sources:
         _StackSearch(reads, source).visit([source])
 
 
-def digest_folder(folder: Path, skips: Callable[[str], bool] = lambda _: False) -> dict[str, str]:
-    """Return a digest for each file and link below `folder`, except for git's and skipped names."""
+def digest_directory(
+    directory: Path, skips: Callable[[str], bool] = lambda _: False
+) -> dict[str, str]:
+    """Return a digest for each file and link below `directory`, except git's and skipped names."""
     digests = {}
-    for parent, folders, files in os.walk(folder):
-        for names in (folders, files):
+    for parent, directories, files in os.walk(directory):
+        for names in (directories, files):
             names[:] = (name for name in names if name != ".git" and not skips(name))
-        for path in (Path(parent, name) for name in (*folders, *files)):
+        for path in (Path(parent, name) for name in (*directories, *files)):
             if path.is_symlink() or path.is_file():
-                digests[str(path.relative_to(folder))] = digest_entry(path)
+                digests[str(path.relative_to(directory))] = digest_entry(path)
     return digests
 
 
@@ -251,7 +256,7 @@ def _find_file(tree: Path, module: str, name: str, noun: str) -> str:
 
 
 def _is_left_out(path: str, module: str) -> bool:
-    """Return whether a path is in a data folder, or is the root module's default state."""
+    """Return whether a path is in a data directory, or is the root module's default state."""
     prefix = posixpath.join(module, "")
     is_own = path.startswith(prefix) and is_generated(path.removeprefix(prefix).partition("/")[0])
     return is_own or not {DATA_DIR, _UNIT_CACHE}.isdisjoint(path.split("/"))
@@ -263,15 +268,18 @@ def _is_other_state(path: str, module: str) -> bool:
 
 
 def _is_copied(path: Path) -> bool:
-    return os.path.islink(path) or os.path.isfile(path) or is_empty_folder(path)
+    return os.path.islink(path) or os.path.isfile(path) or is_empty_directory(path)
 
 
 def digest_entry(path: Path) -> str:
-    """Return a text that differs whenever the file, link or empty folder does."""
+    """Return a text that differs whenever the file, link or empty directory does.
+
+    Plan hashes and signed overrides cover this text, so rewording it voids them.
+    """
     if path.is_symlink():
         return f"link to {os.readlink(path)}"
     if path.is_dir():
-        return "folder"
+        return _DIRECTORY_DIGEST
     with path.open("rb") as file:
         content = hashlib.file_digest(file, "sha256").hexdigest()
     return f"program {content}" if path.stat().st_mode & 0o100 else f"file {content}"
@@ -295,26 +303,26 @@ class _StackSearch:
                 continue
             seen.add(real_path)
             if os.path.isdir(self.reads.root / real_path):
-                pending += self._visit_folder(real_path)
+                pending += self._visit_directory(real_path)
 
-    def _visit_folder(self, folder: str) -> Iterator[str]:
-        """Yield the files of a folder. If it's a module, also yield what its code refers to."""
-        disk, files = _DiskTree(self.reads.root), self.reads.list_files(folder)
-        own = [file for file in files if posixpath.dirname(file) == folder]
+    def _visit_directory(self, directory: str) -> Iterator[str]:
+        """Yield the files of a directory. If it's a module, also yield what its code refers to."""
+        disk, files = _DiskTree(self.reads.root), self.reads.list_files(directory)
+        own = [file for file in files if posixpath.dirname(file) == directory]
         code = [file for file in own if file.endswith(CONFIGURATION_SUFFIXES)]
-        others = set(files) - set(own) if code or folder == self.module else ()
+        others = set(files) - set(own) if code or directory == self.module else ()
         marks = (
             x for x in others if x.endswith(UNIT_FILES) or marks_root_module(x, disk.read_text)
         )
         nested = set(map(posixpath.dirname, marks))
         files = [file for file in files if nested.isdisjoint(list_parents(file))]
         yield from files
-        if folder == self.module:
+        if directory == self.module:
             code += (file for file in own if AUTO_VAR_FILE.search(posixpath.basename(file)))
             code += self.var_paths
-        paths = ModulePaths(folder, self.module)
+        paths = ModulePaths(directory, self.module)
         texts = {file: disk.read_text(file) or "" for file in code}
-        paths.search_code(texts, in_subfolders=bool(nested))
+        paths.search_code(texts, in_subdirectories=bool(nested))
         for file in files if paths.is_computed else ():
             if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
                 paths.search_text(disk.read_text(file) or "")
@@ -323,21 +331,21 @@ class _StackSearch:
             yield from [path] if is_known(path) else self._list_matches(path)
 
     def _list_matches(self, pattern: str) -> Iterator[str]:
-        """Yield the files and folders that a path with unknown parts can lead to."""
+        """Yield the files and directories that a path with unknown parts can lead to."""
         start = posixpath.dirname(pattern.partition(UNKNOWN)[0])
-        folder = self.reads.add(start)
-        if folder is None or not os.path.isdir(self.reads.root / folder):
+        directory = self.reads.add(start)
+        if directory is None or not os.path.isdir(self.reads.root / directory):
             return
         end = pattern.removeprefix(start).strip("/")
         if ".." in end.split("/"):  # it can lead anywhere
-            folder, end = "", UNKNOWN + end.rpartition("..")[2].lstrip("/")
-        pattern = join(folder, end)
+            directory, end = "", UNKNOWN + end.rpartition("..")[2].lstrip("/")
+        pattern = join(directory, end)
         start = pattern.partition(UNKNOWN)[0]
-        files = (file for file in self.reads.list_files(folder) if file.startswith(start))
+        files = (file for file in self.reads.list_files(directory) if file.startswith(start))
         paths = {path for file in files for path in (file, *list_parents(file))}
-        for path in paths - {folder}:
+        for path in paths - {directory}:
             if may_be_equal(pattern, path) or self._may_match_in_submodule(pattern, path):
                 yield path
 
     def _may_match_in_submodule(self, pattern: str, path: str) -> bool:
-        return pattern in self.read_paths and is_empty_folder(self.reads.root / path)
+        return pattern in self.read_paths and is_empty_directory(self.reads.root / path)

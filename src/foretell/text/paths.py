@@ -1,11 +1,11 @@
-"""Paths in a repository, relative to its top folder, which is the empty string."""
+"""Paths in a repository, relative to its top directory, which is the empty string."""
 
 import posixpath
 from collections.abc import Callable, Iterable, Iterator
 
 
 def list_parents(path: str) -> Iterator[str]:
-    """Yield the folders that contain a path, the nearest first. The last one is ""."""
+    """Yield the directories that contain a path, the nearest first. The last one is ""."""
     while path:
         path = path.rpartition("/")[0]
         yield path

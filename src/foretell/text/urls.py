@@ -38,7 +38,7 @@ class Url:
     """A parsed URL. `host` is lowercase, and `path` includes the query.
 
     The path of `user@host:path` has no leading slash, because it's relative to the user's home
-    folder. `port` is None if the URL has none. `str()` omits the password. It keeps the user
+    directory. `port` is None if the URL has none. `str()` omits the password. It keeps the user
     name only for SSH, because in other schemes the user name can be a token.
     """
 
@@ -106,7 +106,7 @@ def parse_url_or_path(text: str) -> UrlOrPath:
 
 
 def to_git_syntax(text: str) -> str:
-    """Add `ssh://` to `git@HOST/PATH`. For Argo CD that is a URL, and for git a folder."""
+    """Add `ssh://` to `git@HOST/PATH`. For Argo CD that is a URL, and for git a directory."""
     text = text.strip()
     return f"ssh://{text}" if _SSH_WITHOUT_COLON.match(text) else text
 

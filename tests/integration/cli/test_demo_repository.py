@@ -27,8 +27,8 @@ async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> Non
     inventories = []
     for tag, commit in ((BASE_TAG, repository.base), (HEAD_TAG, repository.head)):
         assert await checkouts.resolve(repository.path, tag) == commit
-        folder = await checkouts.check_out(repository.path, commit)
-        inventories.append(load_inventory([folder / "foretell.yaml"]).inventory)
+        directory = await checkouts.check_out(repository.path, commit)
+        inventories.append(load_inventory([directory / "foretell.yaml"]).inventory)
     assert inventories[0] == inventories[1]
     assert (len(inventories[0].environments), len(inventories[0].resources)) == (3, 9)
 
@@ -57,7 +57,7 @@ async def test_the_demo_does_not_use_an_old_helm(
     assert await find_demo_helm(Settings(cache_dir=tmp_path)) == fetched
 
 
-async def test_a_folder_with_files_is_not_overwritten(tmp_path: Path) -> None:
+async def test_a_directory_with_files_is_not_overwritten(tmp_path: Path) -> None:
     (tmp_path / "precious").write_text("x")
     with pytest.raises(InvalidRequest, match="is not empty"):
         await make_repository(tmp_path)

@@ -1,4 +1,4 @@
-"""`foretell diff` with files, folders, pipes and revisions, and its errors."""
+"""`foretell diff` with files, directories, pipes and revisions, and its errors."""
 
 import base64
 import io
@@ -103,7 +103,7 @@ def test_two_files_are_compared(command: DiffCommand, write: Write) -> None:
     assert list_changes(document) == [("modify", "ConfigMap/c")]
 
 
-def test_a_folder_is_read_with_subfolders_and_without_hidden_files(
+def test_a_directory_is_read_with_subdirectories_and_without_hidden_files(
     command: DiffCommand, write: Write
 ) -> None:
     write("a/one.yaml", CONFIG % 1)
@@ -116,7 +116,9 @@ def test_a_folder_is_read_with_subfolders_and_without_hidden_files(
     assert list_changes(document) == [("delete", "ConfigMap/c"), ("delete", "Deployment/web")]
 
 
-def test_objects_can_move_between_the_files_of_a_folder(command: DiffCommand, write: Write) -> None:
+def test_objects_can_move_between_the_files_of_a_directory(
+    command: DiffCommand, write: Write
+) -> None:
     write("a/one.yaml", (CONFIG % 1).rstrip())
     write("a/two.json", '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns"}}')
     write("b/x/all.yaml", CONFIG % 1)
@@ -159,15 +161,15 @@ def test_objects_without_a_namespace_get_the_given_one(command: DiffCommand, wri
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     """Create two commits. `first` has one ConfigMap in app/, HEAD has another value and a second
-    folder.
+    directory.
     """
-    folder = tmp_path / "repository"
-    commit_files(folder, {"app/c.yaml": CONFIG % 1}, tag="first")
-    commit_files(folder, {"app/c.yaml": CONFIG % 2, "late/d.yaml": DEPLOYMENT % (1, 1)})
-    return folder
+    directory = tmp_path / "repository"
+    commit_files(directory, {"app/c.yaml": CONFIG % 1}, tag="first")
+    commit_files(directory, {"app/c.yaml": CONFIG % 2, "late/d.yaml": DEPLOYMENT % (1, 1)})
+    return directory
 
 
-def test_a_folder_is_compared_at_two_revisions(command: DiffCommand, repository: Path) -> None:
+def test_a_directory_is_compared_at_two_revisions(command: DiffCommand, repository: Path) -> None:
     document = command.json("--base", "first", "--head", "HEAD", repository / "app")
     assert list_changes(document) == [("modify", "ConfigMap/c")]
     assert '+  k: "2"' in document["changes"][0]["diff"]
@@ -258,7 +260,7 @@ def test_the_error_for_a_broken_file_has_no_checkout_path(
         (["a", "b", "c"], "expected BEFORE and AFTER, found 3"),
         (["a", "b", "--base", "x"], "expected one path with --base, found 2"),
         (["a", "b", "--head", "x"], "--head needs --base"),
-        (["-", "--base", "x"], "--base needs a file or a folder"),
+        (["-", "--base", "x"], "--base needs a file or a directory"),
         (["a.yaml", "--base", "x"], "is not in a git repository"),
         (["gone.yaml", "a.yaml"], "gone.yaml not found"),
         (["main", "topic"], "To compare a git revision, pass --base"),
@@ -271,17 +273,17 @@ def test_wrong_usage_is_an_error(
     assert message in command.expect_error(*arguments)
 
 
-def test_a_folder_without_manifests_is_an_error(command: DiffCommand, write: Write) -> None:
+def test_a_directory_without_manifests_is_an_error(command: DiffCommand, write: Write) -> None:
     write("a/README.md", "x")
     message = command.expect_error("a", "a")
     assert message == "a contains no manifests: no file ends in .yaml, .yml or .json"
 
 
-def test_an_empty_folder_is_a_side_without_objects(command: DiffCommand, write: Write) -> None:
+def test_an_empty_directory_is_a_side_without_objects(command: DiffCommand, write: Write) -> None:
     Path("b").mkdir()
     document = command.json(write("a.yaml", CONFIG % 1), "b")
     assert list_changes(document) == [("delete", "ConfigMap/c")]
-    assert "b is an empty folder" in document["warnings"]
+    assert "b is an empty directory" in document["warnings"]
 
 
 def test_input_of_kustomize_is_left_out_and_a_chart_is_an_error(
@@ -323,7 +325,9 @@ def test_a_file_without_a_manifest_is_named_with_its_line(
     assert "has no apiVersion and kind" in message
 
 
-def test_a_warning_about_a_folder_names_file_and_line(command: DiffCommand, write: Write) -> None:
+def test_a_warning_about_a_directory_names_file_and_line(
+    command: DiffCommand, write: Write
+) -> None:
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", "# a comment\n---\n" + CONFIG % 1)
     assert command.json("a", "a")["warnings"][0] == (
@@ -359,7 +363,7 @@ def test_a_large_file_is_refused_before_it_is_read(command: DiffCommand, write: 
     assert message == f"a.yaml is 100,000,000 bytes. {limit}. Compare it in parts"
 
 
-def test_the_size_of_a_folder_is_limited(
+def test_the_size_of_a_directory_is_limited(
     command: DiffCommand, write: Write, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sources, "MAX_BYTES", 100)
@@ -387,19 +391,21 @@ def test_circular_links_are_refused(command: DiffCommand, write: Write) -> None:
     assert "cannot read b/x.yaml" in command.expect_error("b/x.yaml", "b")
 
 
-def test_a_link_to_a_folder_is_left_out_with_a_warning(command: DiffCommand, write: Write) -> None:
+def test_a_link_to_a_directory_is_left_out_with_a_warning(
+    command: DiffCommand, write: Write
+) -> None:
     write("a/one.yaml", CONFIG % 1)
     write("b.yaml", CONFIG % 1)
     Path("a/loop").symlink_to(".")
     document = command.json("a", "b.yaml")
     assert document["changes"] == []
-    assert document["warnings"] == ["a/loop is skipped: it is a link to a folder"]
+    assert document["warnings"] == ["a/loop is skipped: it is a link to a directory"]
 
 
-def test_a_named_pipe_in_a_folder_is_not_read(command: DiffCommand, write: Write) -> None:
+def test_a_named_pipe_in_a_directory_is_not_read(command: DiffCommand, write: Write) -> None:
     write("a/one.yaml", CONFIG % 1)
     os.mkfifo("a/two.yaml")
-    assert command.expect_error("a", "a") == "a/two.yaml is neither a file nor a folder"
+    assert command.expect_error("a", "a") == "a/two.yaml is neither a file nor a directory"
 
 
 # Exit codes
@@ -624,9 +630,9 @@ def test_an_invalid_rule_is_named_with_file_line_and_field(
     assert message in command.expect_error(path, path, "--ignore", write("ignore.yaml", rules).name)
 
 
-def test_a_folder_instead_of_a_rule_file_is_an_error(command: DiffCommand, write: Write) -> None:
+def test_a_directory_instead_of_a_rule_file_is_an_error(command: DiffCommand, write: Write) -> None:
     path = write("rules/a.yaml", TWO_OBJECTS)
-    assert "rules is a folder" in command.expect_error(path, path, "--ignore", "rules")
+    assert "rules is a directory" in command.expect_error(path, path, "--ignore", "rules")
 
 
 def test_an_expression_that_fails_has_a_warning(command: DiffCommand, write: Write) -> None:

@@ -26,11 +26,11 @@ CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\n"
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     """Create a repository with a chart in its first commit and no inventory yet."""
-    folder = tmp_path / "shop"
-    write_files(folder, {"charts/web/Chart.yaml": "name: web\n"})
-    run_git(folder, "init", "--quiet")
-    commit_files(folder)
-    return folder
+    directory = tmp_path / "shop"
+    write_files(directory, {"charts/web/Chart.yaml": "name: web\n"})
+    run_git(directory, "init", "--quiet")
+    commit_files(directory)
+    return directory
 
 
 async def load_sides(
@@ -158,10 +158,10 @@ async def test_a_warning_says_that_the_base_has_new_commits(
     assert "warning: trunk has newer commits that are not in HEAD" in capsys.readouterr().err
 
 
-async def discover_sides(folder: Path, base: str = "") -> PlannedChange:
-    """Read the revisions as `foretell plan` without options does in `folder`."""
-    settings = Settings(cache_dir=find_work_tree(folder).parent / "cache")
-    return await read_local_change(folder, None, (base, WORKTREE), settings, print)
+async def discover_sides(directory: Path, base: str = "") -> PlannedChange:
+    """Read the revisions as `foretell plan` without options does in `directory`."""
+    settings = Settings(cache_dir=find_work_tree(directory).parent / "cache")
+    return await read_local_change(directory, None, (base, WORKTREE), settings, print)
 
 
 def list_slugs(sides: PlannedChange) -> tuple[list[str], ...]:

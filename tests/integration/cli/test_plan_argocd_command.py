@@ -40,19 +40,19 @@ def _render_commit(inputs: RenderInputs) -> list[dict[str, Any]]:
 @pytest.fixture
 def clone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Clone a branch that changes `web`, with a password in the remote's address."""
-    folder = tmp_path / "clone"
-    folder.mkdir()
+    directory = tmp_path / "clone"
+    directory.mkdir()
     address = "https://ci:canary-9a7e@github.com/shop/platform.git"
-    run_git(folder, "init", "--quiet", "-b", "main")
-    run_git(folder, "remote", "add", "origin", address)
+    run_git(directory, "init", "--quiet", "-b", "main")
+    run_git(directory, "remote", "add", "origin", address)
     for branch in ("main", "topic"):
-        run_git(folder, "checkout", "--quiet", "-B", branch)
-        (folder / "web").mkdir(exist_ok=True)
-        (folder / "web" / "values.yaml").write_text(branch)
-        run_git(folder, "add", "--all")
-        run_git(folder, "commit", "--quiet", "-m", branch)
-    monkeypatch.chdir(folder)
-    return folder
+        run_git(directory, "checkout", "--quiet", "-B", branch)
+        (directory / "web").mkdir(exist_ok=True)
+        (directory / "web" / "values.yaml").write_text(branch)
+        run_git(directory, "add", "--all")
+        run_git(directory, "commit", "--quiet", "-m", branch)
+    monkeypatch.chdir(directory)
+    return directory
 
 
 @pytest.fixture
@@ -94,10 +94,10 @@ def environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Non
     structlog.reset_defaults()
     monkeypatch.setenv("ARGOCD_AUTH_TOKEN", TOKEN)
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
-    # If root runs the tests, the database runs as another user, which must enter this folder.
-    with tempfile.TemporaryDirectory(prefix="fe-") as folder:
-        Path(folder).chmod(0o711)
-        monkeypatch.setenv("FORETELL_DATA_DIR", folder)
+    # If root runs the tests, the database runs as another user, which must enter this directory.
+    with tempfile.TemporaryDirectory(prefix="fe-") as directory:
+        Path(directory).chmod(0o711)
+        monkeypatch.setenv("FORETELL_DATA_DIR", directory)
         yield
 
 
@@ -217,7 +217,7 @@ def test_children_are_planned_as_their_app_of_apps_will_create_them(
 def test_children_of_a_hydrated_app_of_apps_are_unknown(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The server would read the hydrated folder at the commit of another branch."""
+    """The server would read the hydrated directory at the commit of another branch."""
     argocd.applications.clear()
     repository = argocd.repository(URL)
     repository.commit("main", {"web": Chart(_render_size), "dry": Directory([make_child("one")])})
@@ -259,7 +259,7 @@ APPLICATION_SET = {
 
 
 @pytest.mark.parametrize("may_generate", [True, False])
-def test_a_new_folder_for_an_applicationset_is_a_new_application(
+def test_a_new_directory_for_an_applicationset_is_a_new_application(
     address: str,
     argocd: FakeArgoCD,
     clone: Path,
@@ -310,7 +310,7 @@ def make_parent(name: str, path: str, **metadata: Any) -> dict[str, Any]:
 def propose(
     argocd: FakeArgoCD, clone: Path, before: dict[str, list[Any]], after: dict[str, list[Any]]
 ) -> None:
-    """Deploy `top` and the Applications in the folders `before`, and commit the folders `after`."""
+    """Deploy `top` and the Applications in the directories `before`, and then commit `after`."""
     current, proposed = (
         dict[str, Any](
             {path: Directory(items) for path, items in side.items()}, web=Chart(_render_size)

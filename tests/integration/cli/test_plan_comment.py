@@ -46,7 +46,7 @@ deployments:
 @pytest.fixture(autouse=True)
 def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branches]:
     branches = Branches(tmp_path / "shop", {"foretell.yaml": INVENTORY}, {"a": ""}, {"b": ""})
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
@@ -121,7 +121,7 @@ async def test_the_same_plan_leaves_the_comment_and_its_approvals_alone(github) 
 
 @pytest.mark.slow
 async def test_without_changes_the_comment_is_only_updated(github, branches) -> None:
-    (branches.folder / "foretell.yaml").write_text(INVENTORY.replace("fail: true", ""))
+    (branches.directory / "foretell.yaml").write_text(INVENTORY.replace("fail: true", ""))
     branches.git("commit", "-am", "repair")
     branches.git("tag", "repaired")
     branches.git("reset", "--hard", "HEAD^")
@@ -147,7 +147,7 @@ async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, br
 @pytest.mark.slow
 async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) -> None:
     resources = ", ".join(f"{{identifier: {number}{'x' * 200}}}" for number in range(400))
-    (branches.folder / "foretell.yaml").write_text(
+    (branches.directory / "foretell.yaml").write_text(
         INVENTORY.replace("{identifier: eu-1}", resources)
     )
     assert await run_plan("-d", "web", "--head", "WORKTREE", "-o", "markdown") == 0
@@ -175,7 +175,7 @@ async def test_a_checkout_of_the_base_branch_is_an_error(github, branches, capsy
 
 
 async def test_a_shallow_clone_is_explained(github, branches, monkeypatch, capsys) -> None:
-    branches.git("clone", "--depth=1", branches.folder.as_uri(), "../shallow")
+    branches.git("clone", "--depth=1", branches.directory.as_uri(), "../shallow")
     monkeypatch.chdir("../shallow")
     assert await run_plan("-d", "web") == 1
     assert "fetch-depth: 0" in capsys.readouterr().err

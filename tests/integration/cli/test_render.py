@@ -36,7 +36,7 @@ def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str])
     assert CANARY in capsys.readouterr().out
 
 
-def test_a_folder_gets_what_can_be_rendered(tmp_path: Path, capsys) -> None:
+def test_a_directory_gets_what_can_be_rendered(tmp_path: Path, capsys) -> None:
     Path("spare/config.yaml").write_text("apiVersion: v1\nkind: ConfigMap\nmetadata: {")
     arguments = ["render", "eu-1", "--output-dir", str(tmp_path / "out")]
     assert run(arguments) == 1

@@ -36,8 +36,11 @@ def make_echo(plan: object) -> str:
 def test_a_guarded_apply_applies_the_plan_file_that_was_checked(pod: FakePod) -> None:
     write_runtime(pod, plan=PLAN_WITH_CHANGES, show=make_echo(document(change("a.b", "create"))))
     pod.run("apply", "--guard-deletes", "--backend-config=a=1", "--backend-config=b=2")
-    options, file = "-input=false -no-color -lock-timeout=300s", pod.folder / "workdir/apply.tfplan"
-    assert (pod.folder / "calls").read_text().splitlines() == [
+    options, file = (
+        "-input=false -no-color -lock-timeout=300s",
+        pod.directory / "workdir/apply.tfplan",
+    )
+    assert (pod.directory / "calls").read_text().splitlines() == [
         "version -json",
         f"init {options} -backend-config=a=1 -backend-config=b=2",
         "validate -json -no-color",
@@ -55,10 +58,10 @@ def test_the_error_names_the_signal_that_killed_the_runtime(pod: FakePod) -> Non
 @pytest.mark.parametrize("flags", ["plan", "apply --guard-deletes", "apply --expect-plan=p2:x"])
 @pytest.mark.parametrize("key_file", ["", "missing", "short"])
 def test_without_a_valid_key_nothing_runs(pod: FakePod, flags: str, key_file: str) -> None:
-    (pod.folder / "short").write_text(SECRET)
-    result = pod.run(*flags.split(), f"--plan-key-file={key_file and pod.folder / key_file}")
+    (pod.directory / "short").write_text(SECRET)
+    result = pod.run(*flags.split(), f"--plan-key-file={key_file and pod.directory / key_file}")
     assert get_error_kind_and_step(result) == ("step", "prepare")
-    assert not (pod.folder / "calls").exists()
+    assert not (pod.directory / "calls").exists()
 
 
 @pytest.mark.parametrize(
@@ -70,9 +73,9 @@ def test_without_a_valid_key_nothing_runs(pod: FakePod, flags: str, key_file: st
     ],
 )
 def test_with_a_missing_file_nothing_runs(pod: FakePod, file: str, error) -> None:
-    (pod.folder / file).unlink()
+    (pod.directory / file).unlink()
     assert get_error_kind_and_step(pod.run("destroy")) == error
-    assert not (pod.folder / "calls").exists()
+    assert not (pod.directory / "calls").exists()
 
 
 @pytest.mark.parametrize(
@@ -98,15 +101,15 @@ def test_wrong_usage_exits_with_2_and_leaves_a_result(tmp_path: Path, flags: str
 
 
 def test_a_result_that_cannot_be_written_is_a_failure(pod: FakePod, capfd) -> None:
-    paths = [f"--{name}={pod.folder / name}" for name in ("module", "config", "workdir")]
+    paths = [f"--{name}={pod.directory / name}" for name in ("module", "config", "workdir")]
     arguments = ["runner", "--op=refresh", f"--bin={pod.tool}", *paths]
-    assert run([*arguments, f"--result={pod.folder / 'result'}"]) == 0
-    assert run([*arguments, f"--result={pod.folder}"]) == 1
+    assert run([*arguments, f"--result={pod.directory / 'result'}"]) == 0
+    assert run([*arguments, f"--result={pod.directory}"]) == 1
     assert "Cannot write the result" in capfd.readouterr().err
 
 
 def test_the_runtime_may_have_a_relative_path(pod: FakePod, monkeypatch) -> None:
-    monkeypatch.chdir(pod.folder / "module")
+    monkeypatch.chdir(pod.directory / "module")
     pod.tool = Path("../runtime")
     assert pod.run("refresh").error is None
 
@@ -118,9 +121,9 @@ def test_only_allowed_terraform_variables_reach_the_runtime(pod: FakePod, monkey
         monkeypatch.setenv(name, "kept")
     write_runtime(pod, init="env > ../../environment")
     pod.run("refresh")
-    environment = (pod.folder / "environment").read_text()
+    environment = (pod.directory / "environment").read_text()
     assert SECRET not in environment
-    expected = {"KUBE_NAMESPACE=kept", "CLOUD_TOKEN=kept", f"HOME={pod.folder}/workdir"}
+    expected = {"KUBE_NAMESPACE=kept", "CLOUD_TOKEN=kept", f"HOME={pod.directory}/workdir"}
     assert expected <= set(environment.splitlines())
     assert "TF_CLI_ARGS" in pod.log
 
@@ -185,14 +188,14 @@ def test_sigterm_spares_the_providers_and_no_further_step_starts(pod: FakePod) -
         ("interrupted", "apply"),
         "init validate",
     )
-    assert (pod.folder / "provider").read_text() == "137\n"
+    assert (pod.directory / "provider").read_text() == "137\n"
 
 
 def test_a_state_that_cannot_be_pushed_is_kept(pod: FakePod) -> None:
     write_runtime(pod, apply="touch errored.tfstate; exit 1", state="exit 1")
     pod.run("apply")
     assert "the state is not saved" in pod.log
-    assert list(pod.folder.rglob("errored.tfstate"))
+    assert list(pod.directory.rglob("errored.tfstate"))
 
 
 def test_errors_are_masked_before_they_are_cut(pod: FakePod) -> None:

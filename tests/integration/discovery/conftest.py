@@ -25,10 +25,12 @@ def discover(tmp_path: Path) -> Discover:
     ) -> RevisionInventories:
         revisions = []
         for name, content in (("base", files), ("head", {**files, **(edits or {})})):
-            folder = Path(mkdtemp(dir=tmp_path))
-            write_files(folder, content)
-            revisions.append(RepositoryRevision(name, folder, InventoryLocator().find(folder)))
-        origin = RepositoryOrigin(url, folder_name="shop")
+            directory = Path(mkdtemp(dir=tmp_path))
+            write_files(directory, content)
+            revisions.append(
+                RepositoryRevision(name, directory, InventoryLocator().find(directory))
+            )
+        origin = RepositoryOrigin(url, directory_name="shop")
         return read_inventories(revisions[0], revisions[1], origin, **options)
 
     return read

@@ -56,9 +56,9 @@ def flux(name: str, path: str) -> str:
     return manifest("Kustomization", name, sourceRef=FLUX_SOURCE, path=path)
 
 
-def chart(folder: str, *values_files: str) -> dict[str, str]:
-    files = {f"{folder}/{name}": "a: b" for name in ("values.yaml", *values_files)}
-    return files | {f"{folder}/Chart.yaml": f"name: {Path(folder).name}"}
+def chart(directory: str, *values_files: str) -> dict[str, str]:
+    files = {f"{directory}/{name}": "a: b" for name in ("values.yaml", *values_files)}
+    return files | {f"{directory}/Chart.yaml": f"name: {Path(directory).name}"}
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_a_new_overlay_on_top_of_another_one_does_not_remove_it(discover: Discov
     assert list(list_targets(found.head).values()) == ["overlays/canary", "overlays/production"]
 
 
-def test_a_folder_that_gets_a_kustomization_stays_the_same_target(discover: Discover) -> None:
+def test_a_directory_that_gets_a_kustomization_stays_the_same_target(discover: Discover) -> None:
     found = discover({"web/a.yaml": DEPLOYMENT}, {"web/kustomization.yaml": "resources: [a.yaml]"})
     assert list_paths(found) == ["web"]
     assert [agent.type for agent in found.base.inventory.agents] == ["manifests"]
@@ -181,7 +181,7 @@ def test_a_removed_root_may_never_have_been_deployed(discover: Discover) -> None
     assert ambiguity.text.startswith("Was old deployed? The guess is yes")
 
 
-def test_a_folder_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
+def test_a_directory_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
     files = dict.fromkeys(("k8s/a.yaml", "k8s/db/a.yaml", "k8s/prod/a.yaml"), DEPLOYMENT)
     found = discover({**files, **chart("k8s/web")})
     assert list_paths(found) == ["k8s", "k8s/prod", "k8s/web"]
@@ -208,7 +208,7 @@ def test_flux_clusters_own_what_their_paths_can_become(discover: Discover) -> No
     assert not discover(FLEET, {"apps/web/prod/kustomization.yaml": "namespace: a"}).ambiguities
 
 
-def test_a_folder_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) -> None:
+def test_a_directory_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) -> None:
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
     (ambiguity,) = discover(FLEET, edits).ambiguities
     assert ambiguity.text.startswith("Do you deploy apps/draft?")
@@ -216,7 +216,7 @@ def test_a_folder_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) 
     assert ("apps/draft" in list_paths(answered), answered.ambiguities) == (True, ())
 
 
-def test_a_bootstrapped_folder_is_a_cluster(discover: Discover) -> None:
+def test_a_bootstrapped_directory_is_a_cluster(discover: Discover) -> None:
     files = {
         "clusters/eu/flux-system/gotk-sync.yaml": "",
         "clusters/eu/flux-system/kustomization.yaml": "resources: [gotk-sync.yaml]",
@@ -463,7 +463,7 @@ def test_a_resource_set_owns_the_paths_of_its_templates(discover: Discover) -> N
     assert list_paths(discover(files)) == ["clusters/eu"]
 
 
-def test_a_hidden_manifest_is_planned_with_its_folder(discover: Discover) -> None:
+def test_a_hidden_manifest_is_planned_with_its_directory(discover: Discover) -> None:
     config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
     files = {"app/a.yaml": config_map, "app/.b.yaml": config_map, "app/.lint.yaml": "a: b"}
     inventory = repr(discover(files).head.inventory)
@@ -556,14 +556,14 @@ def test_terragrunt_units_are_opt_in_and_their_modules_are_not_stacks(discover: 
     assert any("list your stacks" in str(ambiguity) for ambiguity in disabled.ambiguities)
 
 
-def test_a_stack_is_not_named_after_the_folder_of_all_stacks(discover: Discover) -> None:
+def test_a_stack_is_not_named_after_the_directory_of_all_stacks(discover: Discover) -> None:
     names = {
         "dns/dev/dns": "live/dev/dns",
         "vpc/prod/eu-west-1": "infra/terraform/prod/eu-west-1/vpc",
         "queue/prod/eu": "stacks/queue/prod/eu",
         "terraform/qa/terraform": "terraform/qa",
     }
-    files = {f"{folder}/main.tf": 'provider "aws" {}' for folder in names.values()}
+    files = {f"{directory}/main.tf": 'provider "aws" {}' for directory in names.values()}
     files["foretell.yaml"] = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 
     assert (list_targets(discover(files).head), discover(files).notes) == (names, ())
@@ -578,7 +578,9 @@ def test_a_stack_that_becomes_a_unit_stays_the_same_target(discover: Discover) -
     assert list_paths(discover(files, {"live/prod/vpc/terragrunt.hcl": ""})) == ["live/prod/vpc"]
 
 
-def test_a_root_that_deploys_its_own_folder_is_planned_with_its_source(discover: Discover) -> None:
+def test_a_root_that_deploys_its_own_directory_is_planned_with_its_source(
+    discover: Discover,
+) -> None:
     source = {"kind": "GitRepository", "name": "fleet"}
     files = {
         "live/root.yaml": manifest("Kustomization", "root", sourceRef=source, path="./live"),

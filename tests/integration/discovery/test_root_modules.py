@@ -16,13 +16,13 @@ from tests.support.git import write_files
 def list_stacks(
     tmp_path: Path, *revisions: dict[str, str], revision: int = -1, **settings: object
 ) -> list[str]:
-    """Describe a revision's targets: folder, `@workspace`, files, and `?` for an ambiguity."""
-    folders = [tmp_path / str(position) for position in range(len(revisions))]
-    for folder, files in zip(folders, revisions, strict=True):
-        write_files(folder, files)
+    """Describe a revision's targets: directory, `@workspace`, files, and `?` for an ambiguity."""
+    directories = [tmp_path / str(position) for position in range(len(revisions))]
+    for directory, files in zip(directories, revisions, strict=True):
+        write_files(directory, files)
     enabled = {"overrides": {"agent:terraform": {"plan": {"enabled": True}}}}
     model = DiscoveryModel.model_validate(enabled | settings)
-    repository = discover_repository(RepositoryFiles(folders), RepositoryOrigin(), model)
+    repository = discover_repository(RepositoryFiles(directories), RepositoryOrigin(), model)
     items = repository.describe(revision % len(revisions))
     lines = []
     for resource in items.content["resources"]:
@@ -170,7 +170,7 @@ def test_a_project_that_is_only_unlisted_is_not_destroyed(tmp_path: Path, text: 
     assert list_stacks(tmp_path, base, base | {"atlantis.yaml": text}) == ["db @dev", "db @prod"]
 
 
-def test_a_folder_and_a_file_of_different_stages_are_an_ambiguity(tmp_path: Path) -> None:
+def test_a_directory_and_a_file_of_different_stages_are_an_ambiguity(tmp_path: Path) -> None:
     files = {"staging/db/main.tf": BACKEND, "staging/db/prod.tfvars": SIZE}
     assert list_stacks(tmp_path, files) == ["staging/db prod.tfvars ?"]
 
@@ -195,17 +195,17 @@ def test_a_unit_is_evaluated_again_only_if_a_file_of_it_differs(
     files = {"a/terragrunt.hcl": unit, "b/terragrunt.hcl": unit}
     write_files(tmp_path / "base", files)
     write_files(tmp_path / "head", files | {"b/terragrunt.hcl": f"{unit}\ninputs = {{}}"})
-    folders = []
+    directories = []
 
-    def read_and_count(tree: Any, folder: str) -> Unit | None:
-        folders.append(folder)
-        return read_unit(tree, folder)
+    def read_and_count(tree: Any, directory: str) -> Unit | None:
+        directories.append(directory)
+        return read_unit(tree, directory)
 
     monkeypatch.setattr("foretell.discovery.units.read_unit", read_and_count)
     both = open_checkouts(tmp_path / "base", tmp_path / "head")
     for revisions in (RepositoryFiles(both.revisions[:1]), both, both):
         discover_repository(revisions, RepositoryOrigin("infra"), DiscoveryModel())
-    assert folders == ["a", "b", "b"]
+    assert directories == ["a", "b", "b"]
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ LIST = """\
 discovery:
   stacks:
     varFiles: ["/environments/{{ environment.name }}.tfvars"]
-    backendConfig: {bucket: states, key: "{{ environment.name }}/{{ folder.name }}"}
+    backendConfig: {bucket: states, key: "{{ environment.name }}/{{ directory.name }}"}
     env: [{name: TF_VAR_role, from: PROD_ROLE, environments: [prod]}]
     paths:
       components/gateway: [dev, prod]
@@ -65,7 +65,7 @@ def test_a_list_replaces_the_guesses_and_leaves_kubernetes_discovered(discover: 
     assert gateway.job_agent_config["env"][0]["from"] == "PROD_ROLE"
 
 
-def test_a_folder_and_an_environment_can_have_their_own_options(discover: Discover) -> None:
+def test_a_directory_and_an_environment_can_have_their_own_options(discover: Discover) -> None:
     line = """\
       components/shutter:
         environments: [dev, {name: prod/eu, backendConfig: {bucket: eu}, varFiles: []}]
@@ -80,7 +80,11 @@ def test_a_folder_and_an_environment_can_have_their_own_options(discover: Discov
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ("folder.name", "folder.nme", "for components/gateway in dev: template backendConfig.key"),
+        (
+            "directory.name",
+            "directory.nme",
+            "for components/gateway in dev: template backendConfig.key",
+        ),
         ("bucket: states", "token: {env: SECRET}", "can't refer to a secret"),
         ("stacks:", "workspaces:", "list the workspaces under `discovery.stacks`"),
         ("    env:", "    vars: {version: 1.10}\n    env:", "quote it"),
@@ -153,7 +157,7 @@ def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> 
         ({"playground/dev/main.tf": BACKEND}, False),
     ],
 )
-def test_credentials_go_only_to_the_folders_that_the_base_has_in_their_environment(
+def test_credentials_go_only_to_the_directories_that_the_base_has_in_their_environment(
     discover: Discover, edits: dict[str, str], is_denied: bool
 ) -> None:
     files = {"live/prod/db/main.tf": BACKEND, "tools/main.tf": BACKEND}
@@ -166,7 +170,7 @@ def test_credentials_go_only_to_the_folders_that_the_base_has_in_their_environme
 @pytest.mark.parametrize(
     ("line", "is_denied"), [("", True), ("      components/*: [prod]\n", False)]
 )
-def test_a_glob_of_the_base_gives_credentials_to_a_new_folder(
+def test_a_glob_of_the_base_gives_credentials_to_a_new_directory(
     discover: Discover, line: str, is_denied: bool
 ) -> None:
     edits = {
@@ -193,10 +197,12 @@ def test_a_change_of_a_module_says_how_to_turn_terraform_on(discover: Discover) 
     assert "To turn it on" in join_ambiguities(discover(files, {"lib/main.tf": "# changed"}))
 
 
-@pytest.mark.parametrize("folder", [".bootstrap", "services/archive"])
-def test_a_root_module_in_a_skipped_folder_is_an_ambiguity(discover: Discover, folder: str) -> None:
-    files = {f"{folder}/main.tf": BACKEND, "foretell.yaml": GUESSES_WITH_ROLE}
-    assert folder in join_ambiguities(discover(files, {f"{folder}/new.tf": "# new"}))
+@pytest.mark.parametrize("directory", [".bootstrap", "services/archive"])
+def test_a_root_module_in_a_skipped_directory_is_an_ambiguity(
+    discover: Discover, directory: str
+) -> None:
+    files = {f"{directory}/main.tf": BACKEND, "foretell.yaml": GUESSES_WITH_ROLE}
+    assert directory in join_ambiguities(discover(files, {f"{directory}/new.tf": "# new"}))
 
 
 @pytest.mark.parametrize(
@@ -242,3 +248,10 @@ def test_a_generated_inventory_leaves_out_ambiguous_stacks(
     generated = parse_inventory({"generated.yaml": output.out})
     assert read_configs(generated).keys() == {"shutter/dev"}
     assert "Where does each of dev, prod have its state?" in output.err
+
+
+def test_the_old_variable_for_the_directory_works_with_a_warning(discover: Discover) -> None:
+    old = discover(FILES | {"foretell.yaml": LIST.replace("directory.name", "folder.name")})
+
+    assert read_configs(old.head) == read_configs(discover(FILES).head)
+    assert any("use `directory`" in note for note in old.notes)

@@ -19,8 +19,8 @@ from foretell.system.settings import Settings
 KEY = "a key that is given and long enough"
 
 
-def _make_settings(folder: Path, key: str | None = None) -> Settings:
-    return Settings(data_dir=folder, secret_key=None if key is None else SecretStr(key))
+def _make_settings(directory: Path, key: str | None = None) -> Settings:
+    return Settings(data_dir=directory, secret_key=None if key is None else SecretStr(key))
 
 
 def test_a_configured_key_is_used_and_no_file_is_written(tmp_path: Path) -> None:
@@ -29,12 +29,12 @@ def test_a_configured_key_is_used_and_no_file_is_written(tmp_path: Path) -> None
 
 
 def test_the_key_is_created_once_and_readable_by_its_owner_only(tmp_path: Path) -> None:
-    folder = tmp_path / "data"
-    first = read_installation_key(_make_settings(folder))
-    assert read_installation_key(_make_settings(folder)) == first
+    directory = tmp_path / "data"
+    first = read_installation_key(_make_settings(directory))
+    assert read_installation_key(_make_settings(directory)) == first
     assert len(first) >= 32
-    assert [path.name for path in folder.iterdir()] == [FILE_NAME]
-    assert stat.S_IMODE((folder / FILE_NAME).stat().st_mode) == 0o600
+    assert [path.name for path in directory.iterdir()] == [FILE_NAME]
+    assert stat.S_IMODE((directory / FILE_NAME).stat().st_mode) == 0o600
 
 
 @pytest.mark.parametrize("key", ["", "31 bytes are one byte too short"])
@@ -50,7 +50,7 @@ def test_a_truncated_key_file_is_refused(tmp_path: Path) -> None:
         read_installation_key(_make_settings(tmp_path))
 
 
-def test_an_unwritable_data_folder_is_an_error_with_a_solution(tmp_path: Path) -> None:
+def test_an_unwritable_data_directory_is_an_error_with_a_solution(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(InvalidRequest, match="Set FORETELL_SECRET_KEY, or set FORETELL_DATA_DIR"):
         read_installation_key(_make_settings(tmp_path / "file" / "below"))

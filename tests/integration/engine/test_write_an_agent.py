@@ -36,11 +36,11 @@ def agent_class(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     return names["OverlayAgent"]
 
 
-def write_overlay(folder: Path, tag: str) -> str:
-    folder.mkdir()
-    (folder / "kustomization.yaml").write_text("resources: [objects.yaml]\n")
-    (folder / "objects.yaml").write_text(OBJECTS % tag)
-    return str(folder)
+def write_overlay(directory: Path, tag: str) -> str:
+    directory.mkdir()
+    (directory / "kustomization.yaml").write_text("resources: [objects.yaml]\n")
+    (directory / "objects.yaml").write_text(OBJECTS % tag)
+    return str(directory)
 
 
 async def test_the_example_compares_two_overlays(agent_class: Any, tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ async def test_an_error_of_the_tool_is_an_error(agent_class: Any, tmp_path: Path
             await agent_class(tools).plan(context, None)
 
 
-async def test_a_server_reads_only_folders_in_its_settings(
+async def test_a_server_reads_only_directories_in_its_settings(
     agent_class: Any, tmp_path: Path
 ) -> None:
     context = make_context(

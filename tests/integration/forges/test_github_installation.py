@@ -78,13 +78,13 @@ class InstallationHarness:
 
 
 @asynccontextmanager
-async def run_installation(database: str, folder: Path) -> AsyncIterator[InstallationHarness]:
+async def run_installation(database: str, directory: Path) -> AsyncIterator[InstallationHarness]:
     fake = make_fake_github(SystemClock())
     async with serve_github(fake) as address:
         settings = Settings(
             port=0,
             database_url=SecretStr(database),
-            data_dir=folder,
+            data_dir=directory,
             github_app_id="77",
             github_private_key=SecretStr(app_key()),
             github_api_url=address,

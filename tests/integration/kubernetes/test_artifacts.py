@@ -1,13 +1,13 @@
-"""Which files of a folder Flux and kubectl read."""
+"""Which files of a directory Flux and kubectl read."""
 
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.kustomize.kustomization import prepare_folder
+from foretell.kubernetes.kustomize.kustomization import prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.specs import Artifact, Folder, GitPath
+from foretell.kubernetes.sources.specs import Artifact, Directory, GitPath
 from foretell.system.reads import Reads
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import manifest
@@ -18,7 +18,7 @@ FILES = {f"apps/{name}": manifest("Service", "web") for name in NAMES}
 
 def list_files(root: Path, files: Files, artifact: Artifact | None) -> str:
     write_files(root, {**FILES, **files})
-    result = prepare_folder(root, Folder(GitPath("apps", artifact=artifact)), {})
+    result = prepare_directory(root, Directory(GitPath("apps", artifact=artifact)), {})
     assert isinstance(result, RenderResult)
     return " ".join(document.file.removeprefix("apps/") for document in result.documents)
 
@@ -47,7 +47,7 @@ def test_kubectl_reads_hidden_files(tmp_path: Path) -> None:
         ({".sourceignore": "!a.yaml"}, Artifact(ignore="/*\n!/apps/**/b.*"), "old/b.yml"),
         (
             {".sourceignore": "a.yaml"},
-            Artifact(sparse_folders=("apps/old",)),
+            Artifact(sparse_directories=("apps/old",)),
             "old/a.yaml old/b.yml",
         ),
         (
@@ -61,7 +61,7 @@ def test_kubectl_reads_hidden_files(tmp_path: Path) -> None:
         "no defaults",
         "names",
         "anchor",
-        "folder",
+        "directory",
         "nearest",
         "spec",
         "sparse",
@@ -78,7 +78,7 @@ def test_flux_reads_the_yaml_files_of_the_artifact(
     ("files", "artifact", "message"),
     [
         ({}, Artifact(ignore="apps"), "apps isn't in Flux's artifact"),
-        ({}, Artifact(sparse_folders=("apps", "x")), "sparse checkout dir 'x' does not exist"),
+        ({}, Artifact(sparse_directories=("apps", "x")), "sparse checkout dir 'x' does not exist"),
         ({"apps/kustomization.yaml": "resources: [a.yaml]"}, Artifact("a.*"), "apps/a.yaml isn't"),
         (
             {"apps/kustomization.yaml": "resources: [new/a.yaml]", "apps/new": Path("old")},
@@ -99,5 +99,5 @@ def test_what_flux_cannot_build_is_an_error(
 def test_the_files_with_rules_are_inputs(tmp_path: Path) -> None:
     write_files(tmp_path, FILES | {"docs/.sourceignore": "x"})
     reads = Reads(tmp_path.resolve())
-    prepare_folder(tmp_path, Folder(GitPath("apps", artifact=Artifact())), {}, reads)
+    prepare_directory(tmp_path, Directory(GitPath("apps", artifact=Artifact())), {}, reads)
     assert {".sourceignore", "apps/old/.sourceignore", "docs/.sourceignore"} <= reads.paths

@@ -12,7 +12,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.kubernetes import renderers
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import GitPath

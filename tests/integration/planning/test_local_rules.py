@@ -28,8 +28,8 @@ policies:
 """
 
 
-def commit(folder: Path, text: str) -> None:
-    commit_files(folder, {"foretell.yaml": text})
+def commit(directory: Path, text: str) -> None:
+    commit_files(directory, {"foretell.yaml": text})
 
 
 @pytest.mark.slow
@@ -127,7 +127,7 @@ def test_a_local_plan_saves_the_input_of_rules_and_fails_for_a_missing_field(
 
 
 @pytest.mark.slow
-def test_an_unusable_output_folder_is_an_error_before_the_plan(
+def test_an_unusable_output_directory_is_an_error_before_the_plan(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "file").write_text("")

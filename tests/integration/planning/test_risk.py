@@ -53,12 +53,12 @@ def edit(*replacements: tuple[str, str]) -> Files:
 def assess(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Iterator[Assess]:
     files = {"foretell.yaml": INVENTORY, "cluster/web.yaml": WEB}
     branches = Branches(tmp_path / "shop", files, {}, {"a": ""})
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
 
     def assess(edits: Files) -> str:
-        write_files(branches.folder, edits)
+        write_files(branches.directory, edits)
         run(["plan", "--base=HEAD", "--no-validate", "-o", "json"])
         branches.git("stash", "--include-untracked")
         return str(json.loads(capsys.readouterr().out)["risk"])

@@ -73,7 +73,7 @@ def test_failing_and_useless_tests_are_reported(
     assert cause in failed
 
 
-def test_a_folder_without_rules_is_an_error(
+def test_a_directory_without_rules_is_an_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["policy", "test", str(tmp_path)]) == 1
@@ -111,7 +111,7 @@ def test_check_reports_errors_with_file_and_line(
 
 
 @pytest.mark.slow
-def test_check_ignores_tests_and_examples_in_a_folder(
+def test_check_ignores_tests_and_examples_in_a_directory(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert run(["policy", "check", str(EXAMPLES)]) == 0

@@ -166,7 +166,7 @@ class BlockedStack:
         repository = {"url": ".", "path": "app"}
         context = make_commit_context(planner, self.files, self.edits, repository=repository)
 
-        settings = make_settings(cache_dir=planner.folder / "cache")
+        settings = make_settings(cache_dir=planner.directory / "cache")
         async with agent_tools(settings, trusted=True) as tools:
             stacks = await read_stacks([context], tools)
             schedule = StackSchedule(

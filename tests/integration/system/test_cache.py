@@ -10,9 +10,9 @@ MIB = 1024**2
 
 
 def write_checkout(cache: Path, name: str) -> Path:
-    (folder := cache / "checkouts/trees/repository" / name).mkdir(parents=True)
-    (folder / "file").write_bytes(bytes(MIB))
-    return folder
+    (directory := cache / "checkouts/trees/repository" / name).mkdir(parents=True)
+    (directory / "file").write_bytes(bytes(MIB))
+    return directory
 
 
 async def test_a_checkout_is_measured_only_once(tmp_path: Path) -> None:

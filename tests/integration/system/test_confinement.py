@@ -10,7 +10,12 @@ import pytest
 
 from foretell.system.confinement import Confinement
 from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, Supervisor, run
-from foretell.terraform.isolation import can_isolate, confine_apply, confine_plan, list_git_folders
+from foretell.terraform.isolation import (
+    can_isolate,
+    confine_apply,
+    confine_plan,
+    list_git_directories,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -26,7 +31,7 @@ async def run_shell(
     return await run(["sh", "-c", script], limits=limits, cwd=cwd, supervisor=supervisor)
 
 
-async def test_a_plan_sees_only_its_own_part_of_a_private_folder(tmp_path: Path) -> None:
+async def test_a_plan_sees_only_its_own_part_of_a_private_directory(tmp_path: Path) -> None:
     for name in ("cache/own/a", "cache/other/a", "cache/tool", "key", "public"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{name} ")
@@ -51,7 +56,7 @@ def work(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("is_approved", [False, True])
-async def test_a_home_folder_below_tmp_is_read_only_except_for_caches(
+async def test_a_home_directory_below_tmp_is_read_only_except_for_caches(
     tmp_path: Path, work: Path, monkeypatch: pytest.MonkeyPatch, is_approved: bool
 ) -> None:
     home = tmp_path / "home"
@@ -66,7 +71,7 @@ async def test_a_home_folder_below_tmp_is_read_only_except_for_caches(
     assert not os.path.lexists(own)
 
 
-async def test_the_parents_of_a_read_only_folder_cannot_be_renamed(tmp_path: Path) -> None:
+async def test_the_parents_of_a_read_only_directory_cannot_be_renamed(tmp_path: Path) -> None:
     (tmp_path / "job/venv").mkdir(parents=True)
     confinement = Confinement(read_only=(tmp_path / "job/venv",))
     completed = await run_shell("mv job old || unshare -Urm true", confinement, tmp_path)
@@ -80,22 +85,24 @@ async def test_a_link_is_never_mounted(tmp_path: Path, work: Path) -> None:
     assert b"copy was replaced with a link" in completed.stderr
 
 
-async def test_links_lead_out_of_the_folder_only_for_the_tool(tmp_path: Path, work: Path) -> None:
+async def test_links_lead_out_of_the_directory_only_for_the_tool(
+    tmp_path: Path, work: Path
+) -> None:
     (tmp_path / "key").write_text("outside")
     script = f"""
         echo inside > file; mkdir a; ln -s ../file a/good; ln -s .. a/top; mkfifo pipe
         ln -s {tmp_path}/key absolute; ln -s ../../key relative; ln -s a/top/../../key indirect
-        ln -s {tmp_path} a/folder; ln {tmp_path}/key hard; chmod 100 a
+        ln -s {tmp_path} a/directory; ln {tmp_path}/key hard; chmod 100 a
     """
     confinement = confine_plan(work, work, {}, [], [])
     await run_shell(script, confinement, work)
-    names = ("a/good", "pipe", "absolute", "relative", "indirect", "a/folder/key", "hard")
+    names = ("a/good", "pipe", "absolute", "relative", "indirect", "a/directory/key", "hard")
     assert [name for name in names if (work / name).exists()] == ["a/good"]
-    completed = await run_shell("cat absolute relative indirect a/folder/key", confinement, work)
+    completed = await run_shell("cat absolute relative indirect a/directory/key", confinement, work)
     assert completed.stdout == b"outside" * 4
 
 
-async def test_a_folder_that_cannot_be_checked_is_taken_away(work: Path) -> None:
+async def test_a_directory_that_cannot_be_checked_is_taken_away(work: Path) -> None:
     script = f"for i in $(seq 20); do mkdir {'a' * 250}; cd -P {'a' * 250}; done"
     with pytest.raises(ProcessError, match="too long"):
         await run_shell(script, Confinement(work=work), work)
@@ -109,7 +116,7 @@ async def test_no_config_of_git_is_readable(tmp_path: Path, work: Path) -> None:
         (tmp_path / name).write_text("canary")
     (tmp_path / "bare/worktrees/b/commondir").write_text("../..\n")
     (tmp_path / ".git").write_text("gitdir: bare/worktrees/b\n")
-    confinement = confine_plan(work, work, {}, list_git_folders(tmp_path / "main/infra"), [])
+    confinement = confine_plan(work, work, {}, list_git_directories(tmp_path / "main/infra"), [])
     completed = await run_shell(f"echo ran; cat {' '.join(names)}", confinement, tmp_path)
     assert completed.stdout == b"ran\n"
 
@@ -129,7 +136,7 @@ async def test_signals_and_exit_codes_pass_through(tmp_path: Path) -> None:
     assert (await run_shell(script, Confinement(), tmp_path, supervisor)).returncode == 7
 
 
-async def test_a_replaced_folder_shows_only_the_copy_and_visible_files(tmp_path: Path) -> None:
+async def test_a_replaced_directory_shows_only_the_copy_and_visible_files(tmp_path: Path) -> None:
     for name in ("checkout/unit/a", "checkout/ignored", "checkout/token", "copy/unit/a"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{name} ")

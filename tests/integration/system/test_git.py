@@ -35,13 +35,15 @@ def checkouts(tmp_path: Path) -> Checkouts:
 def address(request: pytest.FixtureRequest, repository: GitRepository) -> UrlOrPath:
     """Return the address of the repository: a path, or a URL that needs a mirror."""
     return (
-        repository.folder if request.param == "local" else Url("file", "", str(repository.folder))
+        repository.directory
+        if request.param == "local"
+        else Url("file", "", str(repository.directory))
     )
 
 
-def read_files(folder: Path) -> dict[str, str]:
-    files = (path for path in folder.rglob("*") if path.is_file() and not path.is_symlink())
-    return {str(path.relative_to(folder)): path.read_text() for path in files}
+def read_files(directory: Path) -> dict[str, str]:
+    files = (path for path in directory.rglob("*") if path.is_file() and not path.is_symlink())
+    return {str(path.relative_to(directory)): path.read_text() for path in files}
 
 
 async def test_every_name_of_a_commit_resolves_to_its_full_id(
@@ -101,7 +103,7 @@ async def test_a_revision_cannot_be_an_option(
     repository: GitRepository, checkouts: Checkouts, revision: str
 ) -> None:
     with pytest.raises(AgentRejected, match="not a revision"):
-        await checkouts.resolve(repository.folder, revision)
+        await checkouts.resolve(repository.directory, revision)
 
 
 async def test_a_checkout_has_exactly_the_files_of_its_commit(
@@ -111,18 +113,18 @@ async def test_a_checkout_has_exactly_the_files_of_its_commit(
     files = {"a": "1", "dir/ü b": "2", "hidden": "3", "id": "$Id$\n", "lines": "1\n2\n"}
     files[".gitattributes"] = "hidden export-ignore\nid ident\nlines eol=crlf\n"
     sha = repository.commit(files)
-    write_files(repository.folder, {"a": "uncommitted"})
-    folder = await checkouts.check_out(address, sha)
-    assert read_files(folder) == files
-    assert not (folder / ".git").exists()
-    assert await checkouts.check_out(address, sha) == folder
+    write_files(repository.directory, {"a": "uncommitted"})
+    directory = await checkouts.check_out(address, sha)
+    assert read_files(directory) == files
+    assert not (directory / ".git").exists()
+    assert await checkouts.check_out(address, sha) == directory
     assert repository.git("status", "--porcelain") == "M a"
 
 
 async def test_a_checkout_is_read_only(repository: GitRepository, checkouts: Checkouts) -> None:
     sha = repository.commit({"dir/a": "1"})
-    folder = await checkouts.check_out(repository.folder, sha)
-    for path in (folder, folder / "dir", folder / "dir/a"):
+    directory = await checkouts.check_out(repository.directory, sha)
+    for path in (directory, directory / "dir", directory / "dir/a"):
         assert path.stat().st_mode & 0o222 == 0
 
 
@@ -139,7 +141,7 @@ async def test_parallel_checkouts_of_one_commit_share_the_work(
         for checkouts_of_process in (checkouts, other_checkouts)
         for _ in range(4)
     ]
-    assert len({str(folder) for folder in await asyncio.gather(*calls)}) == 1
+    assert len({str(directory) for directory in await asyncio.gather(*calls)}) == 1
     assert len(list((tmp_path / "cache/trees").glob("*/*"))) == 1
 
 
@@ -147,21 +149,21 @@ async def test_a_snapshot_has_uncommitted_files_but_no_ignored_ones(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
     repository.commit({"kept": "1", "changed": "1", "deleted": "1", ".gitignore": "ignored\n"})
-    write_files(repository.folder, {"changed": "2", "new/file": "3", "ignored": "4"})
-    (repository.folder / "deleted").unlink()
-    (repository.folder / "link").symlink_to("kept")
+    write_files(repository.directory, {"changed": "2", "new/file": "3", "ignored": "4"})
+    (repository.directory / "deleted").unlink()
+    (repository.directory / "link").symlink_to("kept")
     before = repository.git("status", "--porcelain")
-    folder = await checkouts.copy_worktree(repository.folder / "new")
+    directory = await checkouts.copy_worktree(repository.directory / "new")
     expected = {"kept": "1", "changed": "2", "new/file": "3", ".gitignore": "ignored\n"}
-    assert read_files(folder) == expected
-    assert os.readlink(folder / "link") == "kept"
+    assert read_files(directory) == expected
+    assert os.readlink(directory / "link") == "kept"
     assert repository.git("status", "--porcelain") == before
-    write_files(repository.folder, {"changed": "5"})
-    assert (await checkouts.copy_worktree(repository.folder)) != folder
-    assert read_files(folder) == expected
+    write_files(repository.directory, {"changed": "5"})
+    assert (await checkouts.copy_worktree(repository.directory)) != directory
+    assert read_files(directory) == expected
 
 
-async def test_a_folder_that_is_not_a_repository_is_an_error(
+async def test_a_directory_that_is_not_a_repository_is_an_error(
     tmp_path: Path, checkouts: Checkouts
 ) -> None:
     for operation in (checkouts.copy_worktree, lambda p: checkouts.resolve(p, "main")):
@@ -172,7 +174,7 @@ async def test_a_folder_that_is_not_a_repository_is_an_error(
 async def test_links_out_of_the_repository_are_refused(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
-    write_files(repository.folder, {"chart/values.yaml": "a: 1", "open/values.yaml": "a: 1"})
+    write_files(repository.directory, {"chart/values.yaml": "a: 1", "open/values.yaml": "a: 1"})
     for name, link_target in {
         "passwd": "/etc/passwd",
         "up": "../..",
@@ -181,19 +183,19 @@ async def test_links_out_of_the_repository_are_refused(
         "open/inner": "../fine",
         "chart/outer": "../up",
     }.items():
-        (repository.folder / name).symlink_to(link_target)
-    folder = await checkouts.check_out(repository.folder, repository.commit({}))
-    assert safe_join(folder, "fine") == (folder / "chart/values.yaml").resolve()
-    assert safe_join(folder, "not/there/yet") == folder.resolve() / "not/there/yet"
+        (repository.directory / name).symlink_to(link_target)
+    directory = await checkouts.check_out(repository.directory, repository.commit({}))
+    assert safe_join(directory, "fine") == (directory / "chart/values.yaml").resolve()
+    assert safe_join(directory, "not/there/yet") == directory.resolve() / "not/there/yet"
     for path in ("passwd", "up", "up/x", "../x", "/etc/passwd", "chart/../../x", "loop", "a\0b"):
         with pytest.raises(AgentRejected, match="path '"):
-            safe_join(folder, path)
-    assert safe_join_tree(folder, "open") == (folder / "open").resolve()
+            safe_join(directory, path)
+    assert safe_join_tree(directory, "open") == (directory / "open").resolve()
     with pytest.raises(AgentRejected, match="path 'chart/outer' leads outside the repository"):
-        safe_join_tree(folder, "chart")
+        safe_join_tree(directory, "chart")
 
 
-def test_links_in_a_linked_folder_are_checked(tmp_path: Path) -> None:
+def test_links_in_a_linked_directory_are_checked(tmp_path: Path) -> None:
     (tmp_path / "chart").mkdir()
     (tmp_path / "common/inner").mkdir(parents=True)
     (tmp_path / "chart/files").symlink_to("../common")
@@ -205,14 +207,14 @@ def test_links_in_a_linked_folder_are_checked(tmp_path: Path) -> None:
 
 
 def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
-    root = folder = tmp_path / "repository"
+    root = directory = tmp_path / "repository"
     (tmp_path / "outside").mkdir()
     (tmp_path / "secret").write_text("canary")
-    while len(str(folder)) < os.pathconf(tmp_path, "PC_PATH_MAX") - 200:
-        folder /= "d" * 100
-    folder.mkdir(parents=True)
+    while len(str(directory)) < os.pathconf(tmp_path, "PC_PATH_MAX") - 200:
+        directory /= "d" * 100
+    directory.mkdir(parents=True)
     name = "l" * 250
-    (root / "short").symlink_to(folder.relative_to(root))
+    (root / "short").symlink_to(directory.relative_to(root))
     (root / "short" / name).symlink_to(tmp_path / "outside")
     (root / "file").symlink_to(f"short/{name}/../secret")
     assert (root / "file").read_text() == "canary"
@@ -228,21 +230,21 @@ async def test_a_tree_that_contains_itself_many_times_is_refused(
     tree = repository.git("rev-parse", "HEAD^{tree}")
     for _ in range(4):
         listing = "".join(f"040000 tree {tree}\tt{n}\n" for n in range(10))
-        command = ["git", "-C", str(repository.folder), "mktree"]
+        command = ["git", "-C", str(repository.directory), "mktree"]
         tree = subprocess.run(
             command, input=listing, capture_output=True, text=True, check=True
         ).stdout.strip()
     bomb = repository.git("commit-tree", "-m", "x", tree)
     with pytest.raises(AgentRejected, match=r"has 10,000 files .*limit is 1,000 files"):
-        await checkouts.check_out(repository.folder, bomb)
+        await checkouts.check_out(repository.directory, bomb)
 
 
-async def test_deeply_nested_folders_are_refused(
+async def test_deeply_nested_directories_are_refused(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
     sha = repository.commit({"a/" * 201 + "file": ""})
     with pytest.raises(AgentRejected, match="deeper than 200 levels"):
-        await checkouts.check_out(repository.folder, sha)
+        await checkouts.check_out(repository.directory, sha)
 
 
 async def test_a_file_without_content_is_named(
@@ -250,16 +252,16 @@ async def test_a_file_without_content_is_named(
 ) -> None:
     sha = repository.commit({"a": "1", "large file": "2"})
     blob = repository.git("rev-parse", "HEAD:large file").strip()
-    (repository.folder / ".git/objects" / blob[:2] / blob[2:]).unlink()
+    (repository.directory / ".git/objects" / blob[:2] / blob[2:]).unlink()
     with pytest.raises(AgentRejected, match="the clone lacks the content of large file"):
-        await checkouts.check_out(repository.folder, sha)
+        await checkouts.check_out(repository.directory, sha)
 
 
 async def test_a_large_fetch_is_stopped_and_deleted(
     repository: GitRepository, checkouts: Checkouts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("foretell.system.git.command.MAX_FETCH_BYTES", 50_000)
-    remote, small = Url("file", "", str(repository.folder)), repository.commit({"a": "1"})
+    remote, small = Url("file", "", str(repository.directory)), repository.commit({"a": "1"})
     large = repository.commit({name: os.urandom(20_000).hex() for name in "abcde"})
     with pytest.raises(AgentRejected, match="a fetch is limited to"):
         await checkouts.resolve(remote, large)
@@ -274,7 +276,7 @@ async def test_a_large_fetch_is_stopped_and_deleted(
 async def test_an_interrupted_or_oversized_mirror_is_rebuilt(
     repository: GitRepository, checkouts: Checkouts, tmp_path: Path, name: str, size: int
 ) -> None:
-    remote = Url("file", "", str(repository.folder))
+    remote = Url("file", "", str(repository.directory))
     await checkouts.resolve(remote, repository.commit({"a": "1"}))
     (mirror,) = tmp_path.glob("cache/mirrors/*.git")
     with open(mirror / name, "w") as file:
@@ -294,10 +296,10 @@ async def test_hooks_and_monitors_of_a_repository_do_not_run(
     tool.chmod(0o755)
     sha = repository.commit({"a": "1"})
     repository.git("config", "core.fsmonitor", str(tool))
-    (repository.folder / ".git/hooks/post-checkout").symlink_to(tool)
-    (repository.folder / ".git/hooks/post-index-change").symlink_to(tool)
-    await checkouts.check_out(repository.folder, sha)
-    await checkouts.copy_worktree(repository.folder)
+    (repository.directory / ".git/hooks/post-checkout").symlink_to(tool)
+    (repository.directory / ".git/hooks/post-index-change").symlink_to(tool)
+    await checkouts.check_out(repository.directory, sha)
+    await checkouts.copy_worktree(repository.directory)
     assert not marker.exists()
 
 
@@ -315,9 +317,9 @@ async def test_a_checkout_runs_no_filter_of_the_repository(
 ) -> None:
     sha = repository.commit({"a": "1", ".gitattributes": "* filter=x\n"})
     repository.git("config", "filter.x.smudge", str(tool))
-    (repository.folder / ".git/info/attributes").write_text("* filter=x\n")
-    folder = await checkouts.check_out(repository.folder, sha)
-    assert (folder / "a").read_text() == "1"
+    (repository.directory / ".git/info/attributes").write_text("* filter=x\n")
+    directory = await checkouts.check_out(repository.directory, sha)
+    assert (directory / "a").read_text() == "1"
     assert not (tool.parent / "ran").exists()
 
 
@@ -329,14 +331,14 @@ async def test_a_missing_object_starts_no_tool_of_the_repository(
         "core.repositoryFormatVersion": "1",
         "extensions.partialClone": "origin",
         "remote.origin.promisor": "true",
-        "remote.origin.url": str(repository.folder),
+        "remote.origin.url": str(repository.directory),
         "remote.origin.uploadpack": str(tool),
     }.items():
         repository.git("config", name, value)
     with pytest.raises(AgentRejected):
-        await checkouts.check_out(repository.folder, "f" * 40)
+        await checkouts.check_out(repository.directory, "f" * 40)
     with pytest.raises(AgentRejected):
-        await checkouts.resolve(repository.folder, "f" * 40)
+        await checkouts.resolve(repository.directory, "f" * 40)
     assert not (tool.parent / "ran").exists()
 
 
@@ -344,9 +346,9 @@ async def test_a_missing_object_starts_no_tool_of_the_repository(
 async def test_a_committed_repository_does_not_lead_to_another_one(
     repository: GitRepository, tmp_path: Path, technique: str
 ) -> None:
-    """Git treats the committed folder as a bare repository."""
+    """Git treats the committed directory as a bare repository."""
     sha = repository.commit({"secret": "1"})
-    private, roots = repository.folder / ".git", tmp_path / "roots"
+    private, roots = repository.directory / ".git", tmp_path / "roots"
     evil = roots / "shop" / "evil"
     (evil / "refs/heads").mkdir(parents=True)
     (evil / "refs/heads/main").write_text(f"{sha}\n")
@@ -360,8 +362,8 @@ async def test_a_committed_repository_does_not_lead_to_another_one(
         (evil / "objects/info/alternates").write_text(f"{private}/objects\n")
     else:
         (evil / "objects").mkdir()
-        for folder in (private / "objects").iterdir():
-            (evil / "objects" / folder.name).symlink_to(folder)
+        for directory in (private / "objects").iterdir():
+            (evil / "objects" / directory.name).symlink_to(directory)
     assert await Checkouts(tmp_path / "own").resolve(evil, "main") == sha
     checkouts = Checkouts(tmp_path / "cache", roots=[roots])
     with pytest.raises(AgentRejected, match=r"another repository|may read|outside"):
@@ -376,9 +378,9 @@ async def test_a_server_accepts_no_expressions_as_revisions(
 ) -> None:
     sha = repository.commit({"a": "1"})
     checkouts = Checkouts(tmp_path / "cache", roots=[tmp_path])
-    assert await checkouts.resolve(repository.folder, "main") == sha
+    assert await checkouts.resolve(repository.directory, "main") == sha
     with pytest.raises(AgentRejected, match="not a revision"):
-        await checkouts.resolve(repository.folder, revision)
+        await checkouts.resolve(repository.directory, revision)
 
 
 async def test_an_unreachable_remote_is_retryable_and_its_error_has_no_credentials(
@@ -426,7 +428,7 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
     assert next(name for name in list_candidate_refs("v1") if name in refs) == "refs/tags/v1"
 
 
-async def test_only_stale_folders_are_pruned(
+async def test_only_stale_directories_are_pruned(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
     old = await checkouts.check_out(address, repository.commit({"dir/a": "1"}))
@@ -439,31 +441,33 @@ async def test_only_stale_folders_are_pruned(
     assert read_files(await checkouts.check_out(address, old.name)) == {"dir/a": "1"}
 
 
-async def test_a_checkout_prunes_old_folders(
+async def test_a_checkout_prunes_old_directories(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
-    path = repository.folder
+    path = repository.directory
     tree = await checkouts.check_out(path, repository.commit({"a": "1"}))
     snapshot = await checkouts.copy_worktree(path)
-    for folder, age in ((tree, timedelta(days=8)), (snapshot, timedelta(hours=2))):
-        used_at = folder.stat().st_mtime - age.total_seconds()
-        os.utime(folder, (used_at, used_at))
+    for directory, age in ((tree, timedelta(days=8)), (snapshot, timedelta(hours=2))):
+        used_at = directory.stat().st_mtime - age.total_seconds()
+        os.utime(directory, (used_at, used_at))
     restarted_checkouts = Checkouts(tree.parents[2])
     newer = await restarted_checkouts.check_out(path, repository.commit({"a": "2"}))
-    assert [folder.exists() for folder in (tree, snapshot, newer)] == [False, False, True]
+    assert [directory.exists() for directory in (tree, snapshot, newer)] == [False, False, True]
 
 
-async def test_folders_in_use_are_not_pruned_to_make_room(
+async def test_directories_in_use_are_not_pruned_to_make_room(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
-    path = repository.folder
-    folders = [await checkouts.check_out(path, repository.commit({"a": str(n)})) for n in range(4)]
-    assert await checkouts.prune(timedelta(days=9), max_folders=1) == 0
-    for hours, folder in enumerate(folders):
-        time = folder.stat().st_mtime - 3600 * hours - 60
-        os.utime(folder, (time, time))
-    assert await checkouts.prune(timedelta(days=9), max_folders=2) == 2
-    assert [folder.exists() for folder in folders] == [True, True, False, False]
+    path = repository.directory
+    directories = [
+        await checkouts.check_out(path, repository.commit({"a": str(n)})) for n in range(4)
+    ]
+    assert await checkouts.prune(timedelta(days=9), max_directories=1) == 0
+    for hours, directory in enumerate(directories):
+        time = directory.stat().st_mtime - 3600 * hours - 60
+        os.utime(directory, (time, time))
+    assert await checkouts.prune(timedelta(days=9), max_directories=2) == 2
+    assert [directory.exists() for directory in directories] == [True, True, False, False]
 
 
 async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
@@ -476,7 +480,7 @@ async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
     async def check_out(letter: str) -> Path:
         sha = repository.commit({"file": letter * 100_000})
         tree = await checkouts.find(
-            ".", repo_url=str(repository.folder), revision=sha, checkout=None
+            ".", repo_url=str(repository.directory), revision=sha, checkout=None
         )
         return tree.root
 

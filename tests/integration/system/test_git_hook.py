@@ -17,8 +17,8 @@ TEST_THAT_COMMITS = (
 
 def test_tests_never_write_to_the_repository_in_git_dir(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "-q", str(tmp_path)], check=True)
-    folder = tmp_path / ".git"
-    before = sorted(folder.rglob("*")), (folder / "config").read_text()
+    directory = tmp_path / ".git"
+    before = sorted(directory.rglob("*")), (directory / "config").read_text()
     subprocess.run(
         [
             sys.executable,
@@ -27,12 +27,12 @@ def test_tests_never_write_to_the_repository_in_git_dir(tmp_path: Path) -> None:
             "-q",
             "-p",
             "no:cacheprovider",
-            f"--basetemp={tmp_path / 'inner'}",  # or it would delete the folders of earlier runs
+            f"--basetemp={tmp_path / 'inner'}",  # or it would delete earlier runs' files
             str(TESTS / TEST_THAT_COMMITS),
         ],
         cwd=TESTS.parent,
-        env={**os.environ, "GIT_DIR": str(folder)},
+        env={**os.environ, "GIT_DIR": str(directory)},
         check=True,
         capture_output=True,
     )
-    assert (sorted(folder.rglob("*")), (folder / "config").read_text()) == before
+    assert (sorted(directory.rglob("*")), (directory / "config").read_text()) == before

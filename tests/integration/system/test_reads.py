@@ -45,7 +45,7 @@ def checkouts(tmp_path: Path) -> CheckoutProvider:
     )
 
 
-async def test_commits_differ_in_files_folders_and_submodules(
+async def test_commits_differ_in_files_directories_and_submodules(
     tmp_path: Path, checkouts: CheckoutProvider
 ) -> None:
     run_git(tmp_path, "init", "--quiet", "-b", "main")
@@ -58,7 +58,7 @@ async def test_commits_differ_in_files_folders_and_submodules(
     changes = await checkouts.compare(*revisions)
     assert changes.files == {"apps/old/a", "apps/b", "new/a", "module"}
     assert changes.paths - changes.files == {"apps/old", "new"}
-    assert changes.folders == {"", "apps", "apps/old", "new"}
+    assert changes.directories == {"", "apps", "apps/old", "new"}
     assert await checkouts.compare(*revisions) is changes
 
 

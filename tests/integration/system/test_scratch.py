@@ -24,11 +24,11 @@ from foretell.terraform.stack import read_stack
 from datetime import timedelta
 from foretell.system.process import Limits, run
 from foretell.system.sandbox import FunctionSandbox
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 
 async def main():
-    (get_scratch_folder() / "password").write_text("canary")
-    print(get_scratch_folder(), flush=True)
+    (get_scratch_directory() / "password").write_text("canary")
+    print(get_scratch_directory(), flush=True)
     limits = Limits(timedelta(minutes=10), 2**30, 1000, network=False)
     async with FunctionSandbox(max_processes=1) as functions:
         await asyncio.gather(
@@ -44,8 +44,8 @@ with create_working_directory(Path(sys.argv[1]), "i-1", stack) as directory:
 """
 
 
-def find_children(folder: str) -> list[str]:
-    """Return the commands of the processes that belong to the owner of `folder`."""
+def find_children(directory: str) -> list[str]:
+    """Return the commands of the processes that belong to the owner of `directory`."""
     commands = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -54,7 +54,7 @@ def find_children(folder: str) -> list[str]:
         except OSError:
             continue
         if (
-            f"{OWNER_ENV_VAR}={folder}".encode() in environment.split(b"\0")
+            f"{OWNER_ENV_VAR}={directory}".encode() in environment.split(b"\0")
             or "sleep 601" in command
         ):
             commands.append(command)
@@ -77,32 +77,32 @@ def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> Non
         [sys.executable, "-c", TOOL, plans, tree], stdout=subprocess.PIPE, text=True
     ) as process:
         assert process.stdout is not None
-        folder = process.stdout.readline().strip()
-        assert (Path(folder) / "password").exists()
-        assert Path(folder).stat().st_mode & 0o777 == 0o700
-        wait_until(lambda: len(find_children(folder)) >= 4)
+        directory = process.stdout.readline().strip()
+        assert (Path(directory) / "password").exists()
+        assert Path(directory).stat().st_mode & 0o777 == 0o700
+        wait_until(lambda: len(find_children(directory)) >= 4)
         assert list(plans.glob("*/*/tree/.terraform/backend"))
         process.kill()
-    wait_until(lambda: not find_children(folder))
-    wait_until(lambda: not Path(folder).exists())
+    wait_until(lambda: not find_children(directory))
+    wait_until(lambda: not Path(directory).exists())
     assert list(plans.iterdir()) == []
 
 
-def test_the_next_start_removes_the_folders_of_ended_processes_only(
+def test_the_next_start_removes_the_directories_of_ended_processes_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     ended, running = tmp_path / "foretell-process-1", tmp_path / "foretell-process-2"
-    for folder in (ended, running):
-        folder.mkdir()
-        (folder / "lock").touch()
+    for directory in (ended, running):
+        directory.mkdir()
+        (directory / "lock").touch()
     with open(running / "lock") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         scratch.remove_leftovers()
         assert list(tmp_path.iterdir()) == [running]
 
 
-async def test_the_next_start_removes_only_abandoned_staging_folders(tmp_path: Path) -> None:
+async def test_the_next_start_removes_only_abandoned_staging_directories(tmp_path: Path) -> None:
     abandoned = ["charts/.a.draft", "checkouts/trees/shop/.a.draft", "terraform/plans/i-1-a.draft"]
     committed = ["charts/web/.a.draft", "checkouts/trees/shop/commit/.a.draft"]
     for name in abandoned + committed:

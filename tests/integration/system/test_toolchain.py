@@ -46,10 +46,10 @@ CANARY = "c4n4ry-t0ken"
 FILE = "kustomize-1.2.3-0.tar.bz2"
 
 
-def make_package(content: bytes, folder: str = "bin", compression: Any = "w:bz2") -> bytes:
+def make_package(content: bytes, directory: str = "bin", compression: Any = "w:bz2") -> bytes:
     package = io.BytesIO()
     with tarfile.open(fileobj=package, mode=compression) as archive:
-        member = tarfile.TarInfo(f"{folder}/kustomize")
+        member = tarfile.TarInfo(f"{directory}/kustomize")
         member.size = len(content)
         archive.addfile(member, io.BytesIO(content))
     return package.getvalue()
@@ -68,7 +68,7 @@ def write_executable(path: Path) -> Path:
 class Mirror:
     """A channel that answers a request for an archive with `package`, or 404 if that's empty."""
 
-    folder: Path
+    directory: Path
     package: bytes = field(default=make_package(b"pinned"))
     url: str = ""
     requests: list[str] = field(default_factory=list)
@@ -89,15 +89,15 @@ class Mirror:
         self, *, on_server: bool = False, pin: tuple[str, ...] = (FILE, SHA256), **values: Any
     ) -> Toolchain:
         archives = tuple(PackageFile(name, *pin) for name in PLATFORMS.values() if pin)
-        pins_file = self.folder / "pins.json"
+        pins_file = self.directory / "pins.json"
         pins_file.write_bytes(
             msgspec.json.encode({"kustomize": Pin("kustomize", "1.2.3", archives)})
         )
-        settings = Settings(cache_dir=self.folder / "cache", tool_channel=self.url, **values)
+        settings = Settings(cache_dir=self.directory / "cache", tool_channel=self.url, **values)
         return Toolchain(settings, on_server=on_server, pins_file=pins_file)
 
     def list_cached_files(self) -> list[Path]:
-        return [path for path in (self.folder / "cache").rglob("*") if path.is_file()]
+        return [path for path in (self.directory / "cache").rglob("*") if path.is_file()]
 
 
 @pytest.fixture

@@ -69,7 +69,7 @@ def create_stacks(stacks: StackRepository, tools: dict[str, Path]) -> dict[str, 
         journal = stacks.states / environment / "journal"  # an apply can write next to its state
         (wrappers / environment).write_text(WRAPPER.format(tool=tool, journal=journal))
         (wrappers / environment).chmod(0o755)
-    files = {name: (stacks.folder / name).read_text() for name in stacks.git("ls-files").split()}
+    files = {name: (stacks.directory / name).read_text() for name in stacks.git("ls-files").split()}
     files["foretell.yaml"] += POLICY
     return {**files, ".gitea/workflows/plan.yml": WORKFLOW}
 

@@ -74,11 +74,11 @@ OLD_FIREWALL = 'resource "terraform_data" "old" {}\n'
 NEW_FIREWALL = """\
 resource "terraform_data" "first" {}
 resource "terraform_data" "new" {
-  count      = fileexists("FOLDER/absent") ? 0 : 1
-  input      = { first = terraform_data.first.id, level = fileexists("FOLDER/admin") }
+  count      = fileexists("DIRECTORY/absent") ? 0 : 1
+  input      = { first = terraform_data.first.id, level = fileexists("DIRECTORY/admin") }
   lifecycle {
     precondition {
-      condition     = terraform_data.first.id == "" ? true : !fileexists("FOLDER/broken")
+      condition     = terraform_data.first.id == "" ? true : !fileexists("DIRECTORY/broken")
       error_message = "The cloud is down."
     }
   }
@@ -95,7 +95,7 @@ def serve(server: AbstractAsyncContextManager[str]) -> Iterator[str]:
 
 @dataclass
 class Shop:
-    """One environment of `StackRepository` in the current folder, and commands that run there."""
+    """One environment of `StackRepository` in the current directory, and commands to run there."""
 
     stacks: StackRepository
     tool: Path
@@ -113,7 +113,7 @@ class Shop:
         return (self.stacks.states / "dev" / f"{stack}.tfstate").read_text()
 
     def append(self, name: str, text: str) -> None:
-        self.stacks.write(name, (self.stacks.folder / name).read_text() + text)
+        self.stacks.write(name, (self.stacks.directory / name).read_text() + text)
 
 
 @dataclass
@@ -174,7 +174,7 @@ class GithubShop:
 def shop(real_tool, cache_with_opa: Path, tmp_path: Path, monkeypatch, capfd) -> Iterator[Shop]:
     stacks, tool = StackRepository(tmp_path / "shop", tmp_path / "states"), real_tool("tofu")
     stacks.create(["dev"])
-    monkeypatch.chdir(stacks.folder)
+    monkeypatch.chdir(stacks.directory)
     for name in ("GITHUB_ACTIONS", "GITHUB_SHA", "GITEA_ACTIONS", "GITLAB_CI"):
         monkeypatch.delenv(name, raising=False)
     for name, value in {
@@ -269,13 +269,17 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
 
 
 def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> None:
-    stacks, folder = shop.stacks, shop.stacks.folder.parent
-    absent, broken, state = folder / "absent", folder / "broken", stacks.states / "dev/dns.tfstate"
+    stacks, directory = shop.stacks, shop.stacks.directory.parent
+    absent, broken, state = (
+        directory / "absent",
+        directory / "broken",
+        stacks.states / "dev/dns.tfstate",
+    )
     shop.append(DNS, OLD_FIREWALL)
     stacks.apply(shop.tool, "dev", ["dns"])
     github.push()
     before = state.read_text()
-    stacks.replace(DNS, OLD_FIREWALL, NEW_FIREWALL.replace("FOLDER", str(folder)))
+    stacks.replace(DNS, OLD_FIREWALL, NEW_FIREWALL.replace("DIRECTORY", str(directory)))
     github.open(1)
     github.merge(1)
 
@@ -287,7 +291,7 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert state.read_text() == before
     assert "The cloud is down." in shop.run("apply", 1)
     assert re.search(r"Done before the error: .*first \(creation\)", github.read(1)[1])
-    admin = broken.rename(folder / "admin")
+    admin = broken.rename(directory / "admin")
     assert "its plan has other changes than those" in shop.run("apply", 2)
     admin.unlink()
     partly_applied = state.read_text()
@@ -335,7 +339,7 @@ def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
 def test_two_jobs_plan_a_new_environment_whose_sensitive_output_hides_nothing_from_a_rule(
     shop: Shop, github: GithubShop, monkeypatch
 ) -> None:
-    stacks, plans = shop.stacks, shop.stacks.folder.parent / "plans"
+    stacks, plans = shop.stacks, shop.stacks.directory.parent / "plans"
     shop.append("foretell.yaml", GUARD)
     github.push()
     stacks.add_environment("prod")
@@ -384,7 +388,7 @@ def test_gitlab_applies_a_discovered_stack_in_a_new_workspace_despite_a_kill(
 ) -> None:
     # Unlike OpenTofu, Terraform writes a local state after each resource.
     shop.setenv("FORETELL_TERRAFORM", str(real_tool("terraform")))
-    stacks, fifo = shop.stacks, shop.stacks.folder.parent / "started"
+    stacks, fifo = shop.stacks, shop.stacks.directory.parent / "started"
     stacks.git("rm", "-rq", "live", "modules")
     stacks.write("foretell.yaml", DISCOVERY)
     stacks.write(DNS, BACKEND.replace("STATES", str(stacks.states)))
@@ -486,7 +490,7 @@ def test_an_approval_with_variables_can_be_applied_by_its_hash(shop: Shop) -> No
         "  stacks: {paths: {playground/prod: [prod]}}\n",
     ],
 )
-def test_a_new_folder_cannot_get_the_role_of_production(
+def test_a_new_directory_cannot_get_the_role_of_production(
     shop: Shop, github: GithubShop, addition: str
 ) -> None:
     use_only_dns(shop, GUESSES_WITH_ROLE, "")
@@ -561,7 +565,7 @@ def test_opentofu_gets_its_files_and_variables_from_the_start(
     use_only_dns(shop, inventory, 'variable "name" {}\nmodule "a" { source = "./${var.name}" }')
     stacks = shop.stacks
     stacks.replace(DNS, '/default"', '/${var.name}"')
-    (stacks.folder / DNS).rename(stacks.folder / "live/dev/dns/main.tofu")
+    (stacks.directory / DNS).rename(stacks.directory / "live/dev/dns/main.tofu")
     stacks.write("live/dev/dns/zone/main.tofu", "")
     github.push()
     stacks.write("live/dev/dns/zone/main.tofu", OLD_FIREWALL)
@@ -617,7 +621,7 @@ def check_emergency(shop: Shop, comment: str) -> None:
 
 
 def test_an_overridden_rule_lets_only_that_plan_be_applied(shop: Shop, github: GithubShop) -> None:
-    flag = shop.stacks.folder.parent / "flag"
+    flag = shop.stacks.directory.parent / "flag"
     guard = GUARD.replace("canary-Zq81-subnet", "a") + "    overrides: {role: planner}\n"
     use_only_dns(shop, f"{DISCOVERY}\n{guard}", "")
     github.push()
@@ -683,7 +687,7 @@ def test_a_stack_without_an_environment_goes_by_its_own_name(
 ) -> None:
     use_only_dns(shop, GUESSES, "")
     github.push()
-    shop.stacks.write("db/main.tf", (shop.stacks.folder / DNS).read_text() + OLD_FIREWALL)
+    shop.stacks.write("db/main.tf", (shop.stacks.directory / DNS).read_text() + OLD_FIREWALL)
     shop.stacks.replace("db/main.tf", "/default", "/db")
     github.open(1, is_planned=False)
     github.merge(1)

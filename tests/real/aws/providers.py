@@ -8,7 +8,7 @@ from pathlib import Path
 from foretell.system.conda import Channel, download, unpack_file
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import Pin, read_pins
-from tests.support.tools.build import get_cache_folder
+from tests.support.tools.build import get_cache_directory
 
 PINS = read_pins(Path(__file__).with_name("providers.json"))
 _NAMESPACE = "registry.terraform.io/hashicorp"
@@ -22,7 +22,7 @@ _GO_PLATFORMS = {
 
 def install_providers(names: Iterable[str]) -> Path:
     """Download the missing providers, and return a file for `TF_CLI_CONFIG_FILE`."""
-    mirror = get_cache_folder() / "providers"
+    mirror = get_cache_directory() / "providers"
     for name in names:
         asyncio.run(_install(name, PINS[name], mirror))
     config = mirror / "mirror.tfrc"

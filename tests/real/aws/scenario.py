@@ -123,20 +123,20 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     cache_with_opa: Path,
     tmp_path: Path,
 ) -> None:
-    tool, folder = real_tool("tofu"), tmp_path / "by-hand"
+    tool, directory = real_tool("tofu"), tmp_path / "by-hand"
     variables = aws | {"TF_CLI_CONFIG_FILE": str(install_providers(PROVIDERS))}
 
     def terraform(*arguments: str, code: int = 0) -> str:
         env = variables | {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
         command = [str(tool), *arguments]
-        done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
+        done = subprocess.run(command, cwd=directory, env=env, capture_output=True, text=True)
         print(done.stderr)
         assert done.returncode == code
         return done.stderr if code else done.stdout
 
     stack = {"shop.tf": SHOP, "setup.tf": SETUP, "prod.s3.tfbackend": BACKEND, **FUNCTION}
-    write_files(folder, stack)
-    (folder / "resize/main.py").chmod(0o644)
+    write_files(directory, stack)
+    (directory / "resize/main.py").chmod(0o644)
     terraform("init", "-backend-config=prod.s3.tfbackend")
     terraform("apply", "-auto-approve")
     config = {"bin": str(tool), "env": list(variables)}
@@ -168,7 +168,7 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     assert "aws_lambda_function" not in comment.replace("\\", "")  # its zip file is the same
     assert "`data.aws_iam_policy_document.jobs` now allows `kms:*`" in comment
 
-    write_files(folder, {"shop.tf": failing})
+    write_files(directory, {"shop.tf": failing})
     assert list_missing(terraform("plan", "-no-color"), comment) == []
     if os.environ.get("FORETELL_WRITE_GOLDEN"):
         terraform("plan", "-out=plan")
@@ -189,5 +189,5 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     assert "1 stack: 1 applied" in pull.list_comments()[-1]["body"]
 
     # A plan in a checkout builds the same zip file as the one that Foretell has uploaded.
-    write_files(folder, {name.removeprefix("shop/"): text for name, text in corrected.items()})
+    write_files(directory, {name.removeprefix("shop/"): text for name, text in corrected.items()})
     terraform("plan", "-detailed-exitcode", "-target=aws_lambda_function.resize")

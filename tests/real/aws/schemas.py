@@ -21,11 +21,11 @@ Attributes = Mapping[str, Mapping[str, Any]]
 
 @pytest.fixture(scope="module")
 def attributes(tmp_path_factory: pytest.TempPathFactory) -> Attributes:
-    folder, tofu = tmp_path_factory.mktemp("schemas"), find_or_build("tofu")
-    (folder / "main.tf").write_text(format_requirements(PINS))
+    directory, tofu = tmp_path_factory.mktemp("schemas"), find_or_build("tofu")
+    (directory / "main.tf").write_text(format_requirements(PINS))
     env = os.environ | {"TF_CLI_CONFIG_FILE": str(install_providers(PINS))}
-    subprocess.run([tofu, "init"], cwd=folder, env=env, check=True)
-    output = subprocess.check_output([tofu, "providers", "schema", "-json"], cwd=folder, env=env)
+    subprocess.run([tofu, "init"], cwd=directory, env=env, check=True)
+    output = subprocess.check_output([tofu, "providers", "schema", "-json"], cwd=directory, env=env)
     by_type = {}
     for provider in json.loads(output)["provider_schemas"].values():
         for prefix, key in (("", "resource_schemas"), ("data.", "data_source_schemas")):

@@ -33,8 +33,8 @@ async def build_sides(repository: DemoRepository, revision: str, cache: Path) ->
     """Return every target's side at `revision` by the resource's identifier."""
     checkouts = Checkouts(cache)
     sha = await checkouts.resolve(repository.path, revision)
-    folder = await checkouts.check_out(repository.path, sha)
-    inventory: Inventory = load_inventory([folder / "foretell.yaml"]).inventory
+    directory = await checkouts.check_out(repository.path, sha)
+    inventory: Inventory = load_inventory([directory / "foretell.yaml"]).inventory
     (deployment,) = inventory.deployments
     builder = SideBuilder(deployment, MATCHER, Checkout(str(repository.path), revision))
     targets = select_targets(

@@ -21,7 +21,7 @@ FORETELL = Path(sys.executable).with_name("foretell")
 WINDOW_WIDTH, WINDOW_HEIGHT = 100, 30
 
 
-def run_demo(helm: Path, data_folder: str) -> list[Text]:
+def run_demo(helm: Path, data_directory: str) -> list[Text]:
     """Return the colored lines that the demo prints."""
     process = subprocess.run(
         [FORETELL, "demo"],
@@ -29,8 +29,8 @@ def run_demo(helm: Path, data_folder: str) -> list[Text]:
             "FORETELL_VALIDATE_OBJECTS": "false",
             "PATH": os.environ["PATH"],
             "FORETELL_HELM": str(helm),
-            "FORETELL_DATA_DIR": data_folder,
-            "FORETELL_CACHE_DIR": f"{data_folder}/cache",
+            "FORETELL_DATA_DIR": data_directory,
+            "FORETELL_CACHE_DIR": f"{data_directory}/cache",
             "FORCE_COLOR": "1",
             "TERM": "xterm-256color",
             "COLUMNS": str(WINDOW_WIDTH),
@@ -60,9 +60,9 @@ def render_svg(lines: Sequence[Text]) -> str:
 
 
 def test_the_picture_is_what_the_demo_prints(
-    real_tool: Callable[[str], Path], data_folder: str
+    real_tool: Callable[[str], Path], data_directory: str
 ) -> None:
-    lines = run_demo(real_tool("helm4"), data_folder)
+    lines = run_demo(real_tool("helm4"), data_directory)
     # The verdict has to be in the window when the demo ends.
     verdict = select_verdict(lines[-WINDOW_HEIGHT:])
     assert max(line.cell_len for line in verdict) <= WINDOW_WIDTH

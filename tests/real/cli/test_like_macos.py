@@ -21,13 +21,13 @@ def run(real_tool: Callable[[str], Path], tmp_path: Path) -> Run:
         (tmp_path / name).mkdir()
     (tmp_path / "tmp").symlink_to("private")
     tools = ("helm4", "helmfile", "kustomize", "opa", "git")
-    folders = [str(real_tool(name).parent) for name in tools]
+    directories = [str(real_tool(name).parent) for name in tools]
 
     def run_foretell(*arguments: str, **variables: str) -> str:
         command = ["unshare", "-Urm", sys.executable, like_macos.__file__]
-        # The command sees itself as root, whose data folder is /var/lib/foretell by default.
+        # The command sees itself as root, whose data directory is /var/lib/foretell by default.
         env = dict.fromkeys(("HOME", "TMPDIR", "XDG_DATA_HOME"), str(tmp_path / "tmp"))
-        env |= {"PATH": os.pathsep.join([*folders, os.defpath]), "COLUMNS": "300", **variables}
+        env |= {"PATH": os.pathsep.join([*directories, os.defpath]), "COLUMNS": "300", **variables}
         process = subprocess.run(
             [*command, Path(sys.executable).with_name("foretell"), *arguments],
             cwd=tmp_path / "shop",

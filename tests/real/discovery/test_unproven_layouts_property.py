@@ -126,13 +126,13 @@ def test_a_rendered_change_is_never_reported_as_no_changes(
     shop: Shop, changes: st.SearchStrategy[Change], data: st.DataObject
 ) -> None:
     files, edits = data.draw(changes)
-    directory = Path(mkdtemp(dir=shop.folder))
+    directory = Path(mkdtemp(dir=shop.directory))
     old = render_everything(directory / "base", files)
     new = render_everything(directory / "head", files | edits)
     if old == new:
         return
 
-    shop = replace(shop, folder=directory)
+    shop = replace(shop, directory=directory)
     shop.propose(files, edits)
     result = asyncio.run(shop.plan_on_laptop("--no-validate"))
 

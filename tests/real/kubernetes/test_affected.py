@@ -431,7 +431,7 @@ async def test_a_deployer_fails_only_if_its_error_is_new(planner: Planner) -> No
 
 
 async def test_a_missing_tool_fails_although_both_sides_lack_it(planner: Planner) -> None:
-    (planner.folder / "helm").unlink()
+    (planner.directory / "helm").unlink()
     files = CHART | {ROOT: application("web", path="charts/web")}
     with pytest.raises(MachineFailure, match="helm"):
         await planner.commit(files, EDITED_CHART)

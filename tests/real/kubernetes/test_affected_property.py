@@ -33,7 +33,7 @@ def list_findings(done: Done) -> set[tuple[str, Finding]]:
 
 
 def describe_outcome(done: Done) -> tuple[bool | None, str]:
-    # Each plan has its own temporary folders.
+    # Each plan has its own temporary directories.
     return done.results[0].has_changes, re.sub(r"/tmp\w+/", "/", done.failure)
 
 
@@ -70,7 +70,7 @@ async def test_both_modes_have_the_same_findings(
     random = Random(seed) if seed else None
     entry = {"apiVersion": "v2", "name": "web", "version": "1.2.3", "urls": ["web.tgz"]}
     remote.pages["/index.yaml"] = dump({"apiVersion": "v1", "entries": {"web": [entry]}}).encode()
-    remote.pages["/web.tgz"] = pack_chart(planner.folder, REMOTE_TEMPLATE).read_bytes()
+    remote.pages["/web.tgz"] = pack_chart(planner.directory, REMOTE_TEMPLATE).read_bytes()
     fleet = WorkloadFleet.make(random, remote.url, uses_flux=uses_flux)
     commits = [random.sample([*CHANGES], 2) for _ in range(4)] if random else zip(CHANGES)
     config: Any = {"applicationRows": seed % 2 == 0, "allowedSources": [remote.url]}

@@ -190,9 +190,9 @@ async def test_unknown_clusters_leave_the_local_one(planner: Planner) -> None:
 async def test_values_in_a_matrix_can_use_the_parameters_of_either_generator(
     planner: Planner,
 ) -> None:
-    values = {"top": "{{ .folder }}", "own": "{{ .path.basename }}"}
+    values = {"top": "{{ .directory }}", "own": "{{ .path.basename }}"}
     git = {"repoURL": URL, "files": [{"path": "teams/*/a.yaml"}], "values": values}
-    generators = [{"list": {"elements": [{"folder": "apps", "name": "eu", "server": "eu"}]}}]
+    generators = [{"list": {"elements": [{"directory": "apps", "name": "eu", "server": "eu"}]}}]
     matrix = {"matrix": {"generators": [*generators, {"git": git}]}}
     root = cluster_set({}, "{{ .values.top }}/{{ .values.own }}", generators=[matrix])
     # An empty list makes no Application, and an empty map makes one.
@@ -202,8 +202,8 @@ async def test_values_in_a_matrix_can_use_the_parameters_of_either_generator(
 
 
 async def test_a_file_that_a_templated_generator_reads_is_an_input(planner: Planner) -> None:
-    git = {"repoURL": URL, "files": [{"path": "{{ .folder }}/*.yaml"}]}
-    generators = [{"list": {"elements": [{"folder": "teams"}]}}, {"git": git}]
+    git = {"repoURL": URL, "files": [{"path": "{{ .directory }}/*.yaml"}]}
+    generators = [{"list": {"elements": [{"directory": "teams"}]}}, {"git": git}]
     last = {"list": {"elements": [], "elementsYaml": "{{ .sites | toJson }}"}}
     outer = [{"matrix": {"generators": generators}}, last]
     root = cluster_set({}, "apps/web", generators=[{"matrix": {"generators": outer}}])

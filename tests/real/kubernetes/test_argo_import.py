@@ -36,7 +36,7 @@ PlanRunner = Callable[..., list[dict[str, Any]]]
 @pytest.fixture
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
     repository = make_repository(tmp_path / "repository")
-    monkeypatch.chdir(repository.folder)
+    monkeypatch.chdir(repository.directory)
     return repository
 
 
@@ -44,7 +44,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
 def applications(
     argo_cd: ArgoCd, repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[None]:
-    """Deploy a plain folder, two sources, an ApplicationSet of two, and an app of apps."""
+    """Deploy a plain directory, two sources, an ApplicationSet of two, and an app of apps."""
     kubernetes = argo_cd.kubernetes
     kubernetes.create(application("config", repository.source("plain")))
     kubernetes.create(application("shop", *repository.make_chart_sources()))
@@ -62,14 +62,14 @@ def applications(
 def run_plan(
     argo_cd: ArgoCd,
     repository: Repository,
-    data_folder: str,
+    data_directory: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     tmp_path: Path,
 ) -> PlanRunner:
     """Run `foretell plan --argocd`, check that it leaves nothing behind, and return the targets."""
     structlog.reset_defaults()
-    monkeypatch.setenv("FORETELL_DATA_DIR", data_folder)
+    monkeypatch.setenv("FORETELL_DATA_DIR", data_directory)
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
 
     def plan(*options: str, code: int = 0) -> list[dict[str, Any]]:
@@ -137,8 +137,8 @@ def test_only_affected_applications_are_planned(
     assert "replicas: 9" in json.dumps(target)
 
 
-def make_folder_set(repository: Repository, name: str, pattern: str) -> dict[str, Any]:
-    """Return an ApplicationSet with the Application `NAME-FOLDER` for each matching folder."""
+def make_directory_set(repository: Repository, name: str, pattern: str) -> dict[str, Any]:
+    """Return an ApplicationSet with the Application `NAME-DIRECTORY` per matching directory."""
     git = {"repoURL": repository.address, "revision": "main", "directories": [{"path": pattern}]}
     document = application_set(name, repository.source("{{.path.path}}"))
     document["spec"]["generators"] = [{"git": git}]
@@ -162,7 +162,7 @@ def test_the_documented_permissions_show_changes_of_applicationsets(
     argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sets = {
-        name: make_folder_set(repository, name, f"{name}/*") for name in ("team", "old", "move")
+        name: make_directory_set(repository, name, f"{name}/*") for name in ("team", "old", "move")
     }
     sets["team"]["spec"]["template"]["spec"]["project"] = '{{ "default" }}'
     for name in sets:
@@ -175,8 +175,8 @@ def test_the_documented_permissions_show_changes_of_applicationsets(
 
     repository.switch("topic")
     repository.write("team/b/config.yaml", CONFIG_MAP.format(name="new", color="blue"))
-    (repository.folder / "team/a/config.yaml").unlink()
-    (repository.folder / "apps/top/old.yaml").unlink()
+    (repository.directory / "team/a/config.yaml").unlink()
+    (repository.directory / "apps/top/old.yaml").unlink()
     sets["move"]["spec"]["template"]["spec"]["destination"]["namespace"] = "other"
     app_of_apps(repository, "top", sets["move"])
     assert list_changes(run_plan("--base", "main")) == {
@@ -236,8 +236,8 @@ def test_nested_renamed_and_broken_applications_are_planned(
 def test_applications_are_planned_as_the_commit_creates_them(
     argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner
 ) -> None:
-    """A child of the app of apps has another source, and an ApplicationSet finds another folder."""
-    argo_cd.kubernetes.create(make_folder_set(repository, "overlay", "kustom/*"))
+    """A child of the app of apps has another source, and an ApplicationSet finds a new path."""
+    argo_cd.kubernetes.create(make_directory_set(repository, "overlay", "kustom/*"))
     argo_cd.wait_for_application("overlay-eu")
 
     repository.switch("topic")
@@ -269,12 +269,12 @@ def test_with_a_missing_base_everything_is_planned(
 
 
 def test_an_interrupted_plan_leaves_nothing_on_the_server(
-    argo_cd: ArgoCd, repository: Repository, data_folder: str
+    argo_cd: ArgoCd, repository: Repository, data_directory: str
 ) -> None:
     repository.write("chart/templates/slow.yaml", SLOW_TEMPLATE)
     foretell = Path(sys.executable).with_name("foretell")
     command = [str(foretell), "plan", "--argocd", argo_cd.address]
-    environ = {"FORETELL_DATA_DIR": data_folder, "FORETELL_CACHE_DIR": data_folder}
+    environ = {"FORETELL_DATA_DIR": data_directory, "FORETELL_CACHE_DIR": data_directory}
     process = subprocess.Popen(
         [*command, "--repo", repository.address, "--sha", repository.commit()],
         env={**os.environ, **environ},

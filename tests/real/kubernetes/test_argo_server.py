@@ -66,9 +66,9 @@ def test_an_account_without_a_policy_sees_no_application(
     assert visible == {"foretell": ["seen"], "stranger": []}
 
 
-def test_a_plain_folder_is_rendered(argo_cd: ArgoCd, repository: Repository) -> None:
-    argo_cd.kubernetes.create(application("a-folder", repository.source("plain")))
-    assert list_rendered(argo_cd, "a-folder") == [("ConfigMap", "plain")]
+def test_a_plain_directory_is_rendered(argo_cd: ArgoCd, repository: Repository) -> None:
+    argo_cd.kubernetes.create(application("a-directory", repository.source("plain")))
+    assert list_rendered(argo_cd, "a-directory") == [("ConfigMap", "plain")]
 
 
 def test_a_chart_is_rendered_under_the_name_of_its_application(

@@ -143,7 +143,7 @@ class TestContract(AgentContract):
         argo_cd.kubernetes.create(pin_revision(template, repository.commit()))
         repository.write("chart/values.yaml", "replicas: 1\ntag: v2\n")
         desired = pin_revision(template, repository.commit())
-        broken = application("shop", repository.source("no-such-folder"))
+        broken = application("shop", repository.source("no-such-directory"))
         sides = [
             make_side(
                 {**harness.config(template), "useExistingApplication": use_existing_application}
@@ -197,7 +197,7 @@ async def test_names_of_any_length_have_no_changes(
     assert index_by_kind(outcome)["manifest"].has_changes is False
 
 
-async def test_a_commit_to_a_plain_folder_shows(
+async def test_a_commit_to_a_plain_directory_shows(
     harness: ArgoCdHarness, repository: Repository, argo_cd: ArgoCd
 ) -> None:
     template = application("plain", repository.source("plain"))
@@ -365,7 +365,7 @@ async def test_removing_every_object_is_no_error(
 ) -> None:
     template = application("emptied", repository.source("plain"))
     argo_cd.kubernetes.create(pin_revision(template, repository.commit()))
-    (repository.folder / "plain" / "config.yaml").unlink()
+    (repository.directory / "plain" / "config.yaml").unlink()
     repository.write("plain/README.md", "nothing\n")
     outcome = await harness.plan(pin_revision(template, repository.commit()))
     assert list_actions(outcome) == {("ConfigMap", "plain", Action.DELETE)}

@@ -10,7 +10,7 @@ import pytest
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.result import KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
-from tests.support.services.argocd import ADMIN, FakeArgoCD, HelmFolder, make_application
+from tests.support.services.argocd import ADMIN, FakeArgoCD, HelmDirectory, make_application
 
 URL = "https://git.example.test/shop.git"
 HELPERS = """\
@@ -28,20 +28,20 @@ data: {color: {{ .Values.color | quote }}, namespace: {{ .Release.Namespace }}}
 """
 
 
-def write_chart(folder: Path, color: str) -> Path:
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
-    (folder / "values.yaml").write_text(f"color: {color}\n")
-    (folder / "templates" / "_helpers.tpl").write_text(HELPERS)
-    (folder / "templates" / "config.yaml").write_text(CONFIG_MAP)
-    return folder
+def write_chart(directory: Path, color: str) -> Path:
+    (directory / "templates").mkdir(parents=True)
+    (directory / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+    (directory / "values.yaml").write_text(f"color: {color}\n")
+    (directory / "templates" / "_helpers.tpl").write_text(HELPERS)
+    (directory / "templates" / "config.yaml").write_text(CONFIG_MAP)
+    return directory
 
 
-async def run_plan(helm: Path, folder: Path, name: str, *colors: str) -> KindResult:
+async def run_plan(helm: Path, directory: Path, name: str, *colors: str) -> KindResult:
     argocd = FakeArgoCD({"token": ADMIN})
     for branch, color in zip(("main", "head"), colors, strict=True):
-        shutil.rmtree(folder / branch, ignore_errors=True)
-        content = HelmFolder(helm, write_chart(folder / branch, color))
+        shutil.rmtree(directory / branch, ignore_errors=True)
+        content = HelmDirectory(helm, write_chart(directory / branch, color))
         argocd.repository(URL).commit(branch, {"chart": content})
     source = {"repoURL": URL, "path": "chart", "targetRevision": "main"}
     await argocd.deploy(make_application(name, source))

@@ -290,7 +290,7 @@ async def test_an_ignored_file_is_not_deployed(planner: Planner) -> None:
     assert_unchanged(await planner.commit(files | ignore, edits))
 
 
-async def test_an_included_folder_is_part_of_the_source(planner: Planner) -> None:
+async def test_an_included_directory_is_part_of_the_source(planner: Planner) -> None:
     include = [{"repository": {"name": "library"}, "fromPath": "base", "toPath": "vendor/web"}]
     files = {
         ROOT: flux()

@@ -53,7 +53,7 @@ async def test_a_flux_kustomization_is_built_with_its_overrides(planner: Planner
     assert "team: shop" in change.after
 
 
-async def test_an_artifact_that_copies_folders_is_followed(planner: Planner) -> None:
+async def test_an_artifact_that_copies_directories_is_followed(planner: Planner) -> None:
     artifact = {"name": "web", "copy": [{"from": "@git/base/**", "to": "@artifact/"}]}
     sources = [{"alias": "git", **OWN_SOURCE}]
     root = manifest("ArtifactGenerator", "all", sources=sources, artifacts=[artifact])
@@ -113,7 +113,7 @@ async def test_a_server_pulls_no_dependency_from_other_sources(
 
 @pytest.mark.parametrize("key", ["repoAliases", "allowedSources"])
 async def test_pinned_revisions_are_checked_out(planner: Planner, key: str) -> None:
-    repository = planner.folder / "served" / "fleet"
+    repository = planner.directory / "served" / "fleet"
     commit_files(repository, OVERLAY, tag="v1.0.0")
     commit_files(repository, SCALED, tag="v2.0.0")
     with serve_git(repository.parent) as address:
@@ -196,15 +196,18 @@ async def test_an_application_gets_its_values_in_order(planner: Planner) -> None
     assert change.file == "charts/web/templates/values.yaml"
 
 
-FOLDERS = {"repoURL": URL, "directories": [{"path": "apps/*"}, {"path": "*/x", "exclude": True}]}
+DIRECTORIES = {
+    "repoURL": URL,
+    "directories": [{"path": "apps/*"}, {"path": "*/x", "exclude": True}],
+}
 FILES = {"repoURL": URL, "files": [{"path": "apps/**/config.yaml"}]}
-MATRIX = {"generators": [{"list": {"elements": [{"region": "EU"}]}}, {"git": FOLDERS}]}
+MATRIX = {"generators": [{"list": {"elements": [{"region": "EU"}]}}, {"git": DIRECTORIES}]}
 
 
 @pytest.mark.parametrize(
     "root",
     [
-        application_set({"git": FOLDERS}, "eu-{{path.basename}}", "{{ path }}"),
+        application_set({"git": DIRECTORIES}, "eu-{{path.basename}}", "{{ path }}"),
         application_set({"git": FILES}, "{{cluster.region}}-{{path[1]}}", "{{path}}"),
         application_set(
             {"matrix": MATRIX},
@@ -215,7 +218,7 @@ MATRIX = {"generators": [{"list": {"elements": [{"region": "EU"}]}}, {"git": FOL
     ],
     ids=["directories", "files", "matrix"],
 )
-async def test_a_new_folder_adds_an_application(planner: Planner, root: str) -> None:
+async def test_a_new_directory_adds_an_application(planner: Planner, root: str) -> None:
     edits = {
         "apps/api/web.yaml": DEPLOYMENT,
         "apps/api/config.yaml": "cluster: {region: eu}",

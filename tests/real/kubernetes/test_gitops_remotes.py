@@ -51,9 +51,9 @@ def trust(planner: Planner) -> Planner:
 
 
 async def test_a_remote_base_is_built_if_it_is_allowed(planner: Planner) -> None:
-    commit_files(planner.folder / "acme/base", OVERLAY, tag="v1.0.0")
-    commit_files(planner.folder / "acme/base", SCALED, tag="v2.0.0")
-    with serve_git(planner.folder) as url:
+    commit_files(planner.directory / "acme/base", OVERLAY, tag="v1.0.0")
+    commit_files(planner.directory / "acme/base", SCALED, tag="v2.0.0")
+    with serve_git(planner.directory) as url:
         first, second, branch = (
             {KUSTOMIZATION: f"resources: ['{url}/acme/base//overlays/production?ref={ref}']"}
             for ref in ("v1.0.0", "v2.0.0", "HEAD")
@@ -82,9 +82,9 @@ def moving_repository(planner: Planner) -> Iterator[str]:
             number = next(numbers)
             text = DEPLOYMENT.replace("web:1", f"web:{number}")
             edits = {"base/web.yaml": text, "charts/web/templates/web.yaml": text}
-            commit_files(planner.folder / "acme/base", OVERLAY | CHART | edits, tag=f"t{number}")
+            commit_files(planner.directory / "acme/base", OVERLAY | CHART | edits, tag=f"t{number}")
 
-    with serve_git(planner.folder, commit) as url:
+    with serve_git(planner.directory, commit) as url:
         yield f"{url}/acme/base"
 
 
@@ -281,18 +281,18 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
     entries = [{"version": text, "urls": [archive.name]} for text in ("1.2.3", "1.2.4", "2.0.0")]
     remote.pages["/index.yaml"] = json.dumps({"entries": {"web": entries}}).encode()
     charts = "helmCharts: [{name: web, repo: '%s', version: '%s'}]"
-    folder = planner.folder / "shop"
-    commit_files(folder, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, tag="base")
-    monkeypatch.chdir(folder)
+    directory = planner.directory / "shop"
+    commit_files(directory, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, tag="base")
+    monkeypatch.chdir(directory)
     tools = {"helm": real_tool("helm4"), "kustomize": real_tool("kustomize")}
-    settings = make_settings(cache_dir=planner.folder / "c", data_dir=planner.folder, **tools)
+    settings = make_settings(cache_dir=planner.directory / "c", data_dir=planner.directory, **tools)
     for url, version, risk in (
         (remote.url, "1.2.4", "none"),
         (remote.url, "2.0.0", "review"),
         (remote.url, "~1.2", "review"),
         (remote.url.replace("127.0.0.1", "localhost"), "1.2.3", "review"),
     ):
-        (folder / KUSTOMIZATION).write_text(charts % (url, version))
+        (directory / KUSTOMIZATION).write_text(charts % (url, version))
         options = LocalPlanOptions(None, "HEAD", WORKTREE, validates=False)
         assert (await plan_locally(options, lambda *_: None, settings)).risk == risk, version
 
@@ -301,9 +301,9 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
     tags = {"1.0.0": OVERLAY, "1.1.0_build.7": OVERLAY | SCALED, "1.2.0": {"a": ""}}
     remote.pages["/v2/web/tags/list"] = json.dumps({"tags": [*tags]}).encode()
     for tag, files in tags.items():
-        write_files(planner.folder / tag, files)
+        write_files(planner.directory / tag, files)
         content = Path(
-            make_archive(f"{planner.folder}/a", "gztar", planner.folder / tag)
+            make_archive(f"{planner.directory}/a", "gztar", planner.directory / tag)
         ).read_bytes()
         digest = f"sha256:{sha256(content).hexdigest()}"
         remote.pages[f"/v2/web/blobs/{digest}"] = content
@@ -336,8 +336,8 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
 
 
 async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -> None:
-    commit_files(planner.folder / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, tag="v1")
-    with serve_git(planner.folder) as url:
+    commit_files(planner.directory / "acme/charts", {**CHART, "a.yaml": DEPLOYMENT}, tag="v1")
+    with serve_git(planner.directory) as url:
 
         async def plan(files: Files, path: str, **config: object) -> Done:
             source = {"repoURL": f"{url}/acme/charts", "path": path, "targetRevision": "main"}

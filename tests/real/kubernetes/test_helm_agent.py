@@ -70,19 +70,19 @@ stringData: {password: {{ .Values.password | quote }}}
 class Charts:
     """A repository with one chart."""
 
-    folder: Path
+    directory: Path
 
     def write(self, name: str, content: str) -> None:
-        write_files(self.folder, {name: content})
+        write_files(self.directory, {name: content})
 
     def commit(self) -> Checkout:
-        return Checkout(str(self.folder), commit_files(self.folder))
+        return Checkout(str(self.directory), commit_files(self.directory))
 
 
 @pytest.fixture
 def charts(tmp_path: Path) -> Charts:
-    folder = tmp_path / "repository"
-    charts = Charts(folder)
+    directory = tmp_path / "repository"
+    charts = Charts(directory)
     charts.write("charts/web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")
     charts.write(
         "charts/web/values.yaml",
@@ -207,7 +207,7 @@ async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: 
     charts.write(
         "charts/web/templates/service.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: s}\n"
     )
-    (charts.folder / "charts/web/templates/secret.yaml").unlink()
+    (charts.directory / "charts/web/templates/secret.yaml").unlink()
     head = charts.commit()
     outcome = await run_plan(tools, checkout=head, current=base)
     actions = {
@@ -409,18 +409,18 @@ async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> N
     assert "`lookup`" in details
 
 
-async def test_a_packed_chart_renders_the_same_as_its_folder(
+async def test_a_packed_chart_renders_the_same_as_its_directory(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
-    packed = charts.folder / "web-1.0.0.tgz"
+    packed = charts.directory / "web-1.0.0.tgz"
     subprocess.run(
-        ["tar", "czf", str(packed), "-C", "charts", "web"], cwd=charts.folder, check=True
+        ["tar", "czf", str(packed), "-C", "charts", "web"], cwd=charts.directory, check=True
     )
     checkout = charts.commit()
-    folder = index_by_kind(await run_plan(tools, checkout=checkout))["manifest"].proposed
+    directory = index_by_kind(await run_plan(tools, checkout=checkout))["manifest"].proposed
     config = {**CONFIG, "chart": "web-1.0.0.tgz"}
     outcome = await run_plan(tools, checkout=checkout, config=config)
-    assert index_by_kind(outcome)["manifest"].proposed == folder
+    assert index_by_kind(outcome)["manifest"].proposed == directory
 
 
 async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts: Charts) -> None:
@@ -437,10 +437,10 @@ async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts:
     assert "Service" in {change.kind for change in index_by_kind(outcome)["manifest"].resources}
 
 
-def write_queue_chart(charts: Charts, folder: str, version: str) -> None:
-    charts.write(f"{folder}/Chart.yaml", f"apiVersion: v2\nname: queue\nversion: {version}\n")
+def write_queue_chart(charts: Charts, directory: str, version: str) -> None:
+    charts.write(f"{directory}/Chart.yaml", f"apiVersion: v2\nname: queue\nversion: {version}\n")
     charts.write(
-        f"{folder}/templates/x.yaml",
+        f"{directory}/templates/x.yaml",
         "apiVersion: v1\nkind: ConfigMap\n"
         "metadata: {name: '{{ .Chart.Name }}-{{ .Chart.Version }}'}\n",
     )
@@ -549,7 +549,7 @@ INVALID_CONFIGS: list[tuple[JsonObject, str]] = [
     ({"chart": "charts/nowhere"}, "there is no chart charts/nowhere"),
     ({"chart": "../outside"}, "outside"),
     ({"chart": "/etc"}, "outside"),
-    ({"chart": "charts/web/Chart.yaml"}, "expected a folder or a packed chart"),
+    ({"chart": "charts/web/Chart.yaml"}, "expected a directory or a packed chart"),
     ({}, "chart: missing"),
     ({**CONFIG, "valuesFiles": ["nope.yaml"]}, "there is no values file nope.yaml"),
     ({**CONFIG, "valuesFiles": ["../../x.yaml"]}, "outside"),
@@ -576,7 +576,7 @@ async def test_the_error_for_an_invalid_config_names_the_key(
 @HELM_4_ONLY
 async def test_a_missing_revision_is_named(tools: AgentTools, charts: Charts) -> None:
     charts.commit()
-    error = await get_plan_error(tools, Checkout(str(charts.folder), "no-such-branch"), CONFIG)
+    error = await get_plan_error(tools, Checkout(str(charts.directory), "no-such-branch"), CONFIG)
     assert "no-such-branch not found" in error.message
 
 
@@ -594,7 +594,7 @@ async def test_the_error_of_a_broken_chart_has_no_local_paths(
 async def test_the_error_of_a_broken_link_has_no_local_paths(
     tools: AgentTools, charts: Charts
 ) -> None:
-    (charts.folder / "charts/web/templates/link.yaml").symlink_to("../../missing.yaml")
+    (charts.directory / "charts/web/templates/link.yaml").symlink_to("../../missing.yaml")
     error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert " charts/missing.yaml" in error.message
     assert "/tmp" not in error.message
@@ -631,7 +631,7 @@ async def test_a_link_out_of_the_repository_is_refused(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
     (tmp_path / "secret").write_text(CANARY)
-    (charts.folder / "charts/web/templates/link.yaml").symlink_to(tmp_path / "secret")
+    (charts.directory / "charts/web/templates/link.yaml").symlink_to(tmp_path / "secret")
     error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "outside" in error.message
     assert CANARY not in error.message
@@ -644,18 +644,18 @@ async def test_a_server_reads_only_the_chart_roots(
     settings = replace(tools.settings, chart_roots=(tmp_path / "roots",))
     tools = replace(tools, settings=settings)
     for config in (
-        {"chart": str(charts.folder / "charts/web")},
-        {"chart": "charts/web", "repoURL": str(charts.folder)},
-        {"chart": "charts/web", "repoURL": f"file://{charts.folder}"},
+        {"chart": str(charts.directory / "charts/web")},
+        {"chart": "charts/web", "repoURL": str(charts.directory)},
+        {"chart": "charts/web", "repoURL": f"file://{charts.directory}"},
     ):
         error = await get_plan_error(tools, None, config)
         assert "FORETELL_CHART_ROOTS" in error.message
     roots = tmp_path / "roots"
     roots.mkdir()
-    (roots / "way-out").symlink_to(charts.folder)
+    (roots / "way-out").symlink_to(charts.directory)
     error = await get_plan_error(tools, None, {"chart": "way-out/charts/web"})
     assert "FORETELL_CHART_ROOTS" in error.message
-    charts.folder.rename(roots / "repository")
+    charts.directory.rename(roots / "repository")
     for config in (
         {"chart": "repository/charts/web"},
         {"chart": "charts/web", "repoURL": str(roots / "repository"), "revision": "main"},
@@ -666,7 +666,7 @@ async def test_a_server_reads_only_the_chart_roots(
 async def test_only_the_command_line_reads_paths_without_a_setting(
     tools: AgentTools, charts: Charts
 ) -> None:
-    config = {"chart": str(charts.folder / "charts/web")}
+    config = {"chart": str(charts.directory / "charts/web")}
     server = replace(tools, settings=replace(tools.settings, chart_roots=()))
     assert "FORETELL_CHART_ROOTS" in (await get_plan_error(server, None, config)).message
     local = replace(server, settings=replace(server.settings, trusted=True))
@@ -695,7 +695,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
     checkout = charts.commit()
     served = tmp_path / "served" / "acme"
     served.mkdir(parents=True)
-    charts.folder.rename(served / "shop")
+    charts.directory.rename(served / "shop")
     with serve_git(served.parent) as address:
         chart: JsonObject = {**CONFIG, "repoURL": f"{address}/acme/shop"}
         for repo, file in (("Shop", "charts/web/templates/deployment.yaml"), ("other", "")):
@@ -721,7 +721,7 @@ async def test_head_and_its_branch_are_one_commit_in_a_plan(
 
     agent = HelmAgent(tools)
     renders = set()
-    with serve_git(charts.folder.parent, push) as url:
+    with serve_git(charts.directory.parent, push) as url:
         config = {"chart": "charts/web", "repoURL": f"{url}/repository"}
         current, proposed = make_side(config), make_side(config | {"revision": "main"})
         for plan in ("p-1", "p-2"):
@@ -766,15 +766,15 @@ async def test_a_password_in_the_defaults_of_a_dependency_is_masked(
     assert_absent(CANARY, repr(await run_plan(tools, checkout=charts.commit())))
 
 
-@pytest.mark.parametrize("folder", ["charts/queue", "charts/queue/charts/queue"])
+@pytest.mark.parametrize("directory", ["charts/queue", "charts/queue/charts/queue"])
 async def test_a_password_in_the_defaults_of_a_packed_dependency_is_masked(
-    tools: AgentTools, charts: Charts, folder: str
+    tools: AgentTools, charts: Charts, directory: str
 ) -> None:
     write_queue_chart(charts, "charts/web/charts/queue", "1.2.0")
-    write_queue_chart(charts, f"charts/web/{folder}", "1.3.0")
-    charts.write(f"charts/web/{folder}/values.yaml", f"password: {CANARY}\n")
-    charts.write(f"charts/web/{folder}/templates/y.yaml", HASH.replace("sha256sum", "quote"))
-    for chart in sorted(charts.folder.rglob("queue"), reverse=True):  # the innermost first
+    write_queue_chart(charts, f"charts/web/{directory}", "1.3.0")
+    charts.write(f"charts/web/{directory}/values.yaml", f"password: {CANARY}\n")
+    charts.write(f"charts/web/{directory}/templates/y.yaml", HASH.replace("sha256sum", "quote"))
+    for chart in sorted(charts.directory.rglob("queue"), reverse=True):  # the innermost first
         archive = shutil.make_archive(str(chart), "gztar", chart.parent, chart.name)
         Path(archive).rename(chart.with_suffix(".tgz"))
         shutil.rmtree(chart)

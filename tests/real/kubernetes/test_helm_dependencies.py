@@ -1,4 +1,4 @@
-"""Dependencies from another folder (`file://`), compared with `helm dependency build`."""
+"""Dependencies from another directory (`file://`), compared with `helm dependency build`."""
 
 import re
 import subprocess
@@ -101,7 +101,7 @@ def test_a_broken_link_is_named(tmp_path: Path, chart: str) -> None:
         open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {})
 
 
-def test_a_broken_link_in_an_ignored_folder_is_skipped(helm: Path, tmp_path: Path) -> None:
+def test_a_broken_link_in_an_ignored_directory_is_skipped(helm: Path, tmp_path: Path) -> None:
     write_files(tmp_path, {**CHARTS, "web/.helmignore": "docs", "web/docs/link": Path("missing")})
     copy = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).path
     build_dependencies(helm, tmp_path)

@@ -296,8 +296,8 @@ def umbrella(tmp_path: Path, remote: FakeRemote, archive: Path) -> Callable[[str
     """Return a function that writes a chart that depends on `web`, and returns its config."""
 
     def write_chart(repository: str) -> JsonObject:
-        folder = tmp_path / "umbrella"
-        folder.mkdir()
+        directory = tmp_path / "umbrella"
+        directory.mkdir()
         dependency = {"name": "web", "version": ">=1.0.0", "repository": repository}
         chart = {
             "apiVersion": "v2",
@@ -305,10 +305,10 @@ def umbrella(tmp_path: Path, remote: FakeRemote, archive: Path) -> Callable[[str
             "version": "0.1.0",
             "dependencies": [dependency],
         }
-        (folder / "Chart.yaml").write_text(json.dumps(chart))
+        (directory / "Chart.yaml").write_text(json.dumps(chart))
         lock = {"dependencies": [dependency | {"version": "1.2.3"}]}
-        (folder / "Chart.lock").write_text(json.dumps(lock))
-        return {"chart": str(folder), "values": {"web": {"a": "given"}}}
+        (directory / "Chart.lock").write_text(json.dumps(lock))
+        return {"chart": str(directory), "values": {"web": {"a": "given"}}}
 
     return write_chart
 
@@ -350,10 +350,10 @@ async def test_a_version_range_is_resolved_once_for_both_sides(
     dependency = {"name": "web", "version": "^1", "repository": remote.url}
     chart = {"apiVersion": "v2", "name": "shop", "version": "0.1.0", "dependencies": [dependency]}
     sides = []
-    for folder in (tmp_path / "base", tmp_path / "head"):
-        folder.mkdir()
-        (folder / "Chart.yaml").write_text(json.dumps(chart))
-        sides.append(make_side(config, checkout=Checkout(str(folder), "")))
+    for directory in (tmp_path / "base", tmp_path / "head"):
+        directory.mkdir()
+        (directory / "Chart.yaml").write_text(json.dumps(chart))
+        sides.append(make_side(config, checkout=Checkout(str(directory), "")))
     agent = HelmAgent(replace(tools, settings=replace(tools.settings, unlisted_sources=True)))
     for plan_count, plan in enumerate(("p-1", "p-2"), start=1):
         await agent.plan(make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None)

@@ -18,10 +18,10 @@ NO_PRUNE = {"argocd.argoproj.io/sync-options": "Prune=false"}
 PRE_UPGRADE, POST_UPGRADE = {"helm.sh/hook": "pre-upgrade"}, {"helm.sh/hook": "post-upgrade"}
 
 
-def crd(name: str, folder: str, revision: str = "1") -> Files:
+def crd(name: str, directory: str, revision: str = "1") -> Files:
     metadata = {"name": name, "labels": {"revision": revision}}
     value = {"apiVersion": "apiextensions.k8s.io/v1", "kind": CRD, "metadata": metadata}
-    return {f"charts/web/{folder}/{name}.yaml": json.dumps(value)}
+    return {f"charts/web/{directory}/{name}.yaml": json.dumps(value)}
 
 
 def config_map(name: str, annotations: Mapping[str, str]) -> Files:

@@ -24,7 +24,7 @@ from tests.support.waiting import TIMEOUT
 KEEP = {"helm.sh/resource-policy": "keep"}
 CRD, CONFIG_MAP = "CustomResourceDefinition", "ConfigMap"
 Definition = tuple[str, Mapping[str, str]]
-"""The folder of an object in the chart, and its annotations."""
+"""The directory of an object in the chart, and its annotations."""
 ORDINARY: Definition = "templates", {}
 PROTECTED: Definition = "templates", KEEP
 IN_CRDS: Definition = "crds", {}
@@ -50,7 +50,7 @@ class Release:
 
     helm: Path
     kubernetes: Kubernetes
-    folder: Path
+    directory: Path
     name: str
 
     def make_name(self, number: int) -> str:
@@ -58,21 +58,27 @@ class Release:
 
     def write_charts(self, moves: Sequence[Move]) -> None:
         for side in ("before", "after"):
-            chart = self.folder / side / "web"
-            for folder in ("templates", "crds"):
-                (chart / folder).mkdir(parents=True)
+            chart = self.directory / side / "web"
+            for directory in ("templates", "crds"):
+                (chart / directory).mkdir(parents=True)
             (chart / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.0.0\n")
             for number, move in enumerate(moves):
-                for index, (folder, annotations) in enumerate(getattr(move, side)):
+                for index, (directory, annotations) in enumerate(getattr(move, side)):
                     manifest = make_manifest(move.kind, self.make_name(number), annotations)
-                    (chart / folder / f"{number}-{index}.yaml").write_text(json.dumps(manifest))
+                    (chart / directory / f"{number}-{index}.yaml").write_text(json.dumps(manifest))
 
     def deploy(self, side: str, *options: str) -> str:
         """Install or upgrade the release. Return helm's error, or "" if it succeeds."""
-        command = [str(self.helm), "upgrade", "--install", self.name, f"{self.folder}/{side}/web"]
+        command = [
+            str(self.helm),
+            "upgrade",
+            "--install",
+            self.name,
+            f"{self.directory}/{side}/web",
+        ]
         process = subprocess.run(
             [*command, "--namespace=default", "--disable-openapi-validation", *options],
-            env={"HOME": str(self.folder), "KUBECONFIG": os.fspath(self.kubernetes.kubeconfig)},
+            env={"HOME": str(self.directory), "KUBECONFIG": os.fspath(self.kubernetes.kubeconfig)},
             capture_output=True,
             text=True,
             timeout=TIMEOUT,
@@ -91,10 +97,10 @@ class Release:
 
     async def plan(self) -> Done:
         current, proposed = (
-            make_side({"chart": "web"}, checkout=Checkout(str(self.folder / side), ""))
+            make_side({"chart": "web"}, checkout=Checkout(str(self.directory / side), ""))
             for side in ("before", "after")
         )
-        settings = make_settings(helm=self.helm, cache_dir=self.folder / "cache")
+        settings = make_settings(helm=self.helm, cache_dir=self.directory / "cache")
         async with agent_tools(settings, trusted=True) as tools:
             context = make_context("helm", current=current, proposed=proposed)
             outcome = await HelmAgent(tools).plan(context, None)
@@ -193,13 +199,13 @@ def test_the_plan_warns_if_helm_refuses_to_adopt_an_object(
     assert ("--take-ownership" in plan.message) == is_refused
 
 
-def test_a_chart_cannot_forge_the_folder_of_an_object(release: Release) -> None:
+def test_a_chart_cannot_forge_the_directory_of_an_object(release: Release) -> None:
     release.write_charts([Move(CRD, [ORDINARY], [IN_CRDS]), Move(CRD, [ORDINARY], [ORDINARY])])
     for name, start in {
         "crds/0-0.yaml": "---\n# Source: web/templates/0-0.yaml\n",
         "templates/1-0.yaml": "# a\n---\n---\n# Source: web/crds/1-0.yaml\n",
     }.items():
-        file = release.folder / "after/web" / name
+        file = release.directory / "after/web" / name
         file.write_text(start + file.read_text())
     assert release.deploy("before") == release.deploy("after") == ""
     deleted = {release.make_name(number) for number in range(2)} - release.read_uids().keys()

@@ -80,7 +80,7 @@ async def test_only_affected_releases_and_environments_are_rendered(planner: Pla
     assert not (await plan(planner, files, LARGE, environment="dev")).is_affected
 
 
-async def test_it_reads_folders_bases_nested_files_and_charts(planner: Planner) -> None:
+async def test_it_reads_directories_bases_nested_files_and_charts(planner: Planner) -> None:
     nested = [
         release(chart="../charts/web", values=[], set=[{"name": "a", "file": "a.txt"}]),
         {"name": "overlay", "chart": "../overlays/production"},
@@ -230,17 +230,17 @@ async def test_a_placeholder_never_proves_no_changes(
 @pytest.mark.parametrize(
     "attack",
     [
-        '{{ readFile "FOLDER/outside" }}',
+        '{{ readFile "DIRECTORY/outside" }}',
         '{{ readFile "link" }}',
         '{{ readFile "/proc/self/environ" }}',
-        '{{ tpl (print "{" "{ex" "ec `/bin/sh` (list `-c` `>FOLDER/ran`)}" "}") . }}',
+        '{{ tpl (print "{" "{ex" "ec `/bin/sh` (list `-c` `>DIRECTORY/ran`)}" "}") . }}',
         '{{ fetchSecretValue (print "ref" "+httpjson://127.0.0.1:PORT/#/a") }}',
     ],
 )
 async def test_helmfile_is_confined(planner: Planner, tmp_path: Path, attack: str) -> None:
     (tmp_path / "outside").write_text(CANARY)
     with socket.create_server(("127.0.0.1", 0)) as server:
-        attack = attack.replace("FOLDER", str(tmp_path))
+        attack = attack.replace("DIRECTORY", str(tmp_path))
         attack = attack.replace("PORT", str(server.getsockname()[1]))
         files = {**helmfile(release()), "link": tmp_path / "outside"}
         done = await plan(planner, files, {"web.yaml.gotmpl": f"a: {attack}"})

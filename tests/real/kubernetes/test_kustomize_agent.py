@@ -64,7 +64,7 @@ REFERENCES = [
     'transformers: ["{}"]'.format(PLUGIN % ("PatchStrategicMergeTransformer", "paths: ['@']")),
     "helmCharts: [{name: x, valuesFile: '@'}]",
 ]
-"""Every field that names a file or a folder, with `@` in its place."""
+"""Every field that names a file or a directory, with `@` in its place."""
 
 
 def extend_overlay(text: str) -> dict[str, str]:
@@ -203,7 +203,7 @@ async def test_the_output_is_that_of_the_installed_kustomize(
 
 @pytest.mark.parametrize("field", [*REFERENCES, "helmCharts: [{name: '@'}]"])
 async def test_no_field_leads_out_of_the_repository(planner: Planner, field: str) -> None:
-    outside = planner.folder / "outside.yaml"
+    outside = planner.directory / "outside.yaml"
     outside.write_text(DEPLOYMENT)
     links = {"overlays/production/link": outside, "overlays/production/charts/link": outside}
     for path in (str(outside), "../../../../outside.yaml", "link"):
@@ -267,7 +267,7 @@ async def test_errors_have_a_reason_and_no_secret(planner: Planner, field, messa
     assert "foretell-process" not in error.value.message
 
 
-async def test_a_folder_of_manifests_is_read_with_its_subfolders(planner: Planner) -> None:
+async def test_a_directory_of_manifests_is_read_with_its_subdirectories(planner: Planner) -> None:
     files = {"cluster/web.yaml": DEPLOYMENT, "cluster/values.yaml": "replicas: 1"}
     edits = {
         "cluster/web.yaml": None,
@@ -280,7 +280,7 @@ async def test_a_folder_of_manifests_is_read_with_its_subfolders(planner: Planne
     assert_absent(CANARY, repr(done))
 
 
-async def test_no_link_leads_out_of_a_folder_of_manifests(planner: Planner) -> None:
+async def test_no_link_leads_out_of_a_directory_of_manifests(planner: Planner) -> None:
     with pytest.raises(AgentRejected, match="leads outside the repository"):
         await planner.manifests({"cluster/hosts.yaml": Path("/etc/hosts")}, {})
 
@@ -294,9 +294,9 @@ async def test_a_second_definition_does_not_hide_a_change(planner: Planner) -> N
 
 @pytest.mark.parametrize(("repository", "file"), [("fleet", "base/web.yaml"), ("other", "")])
 async def test_a_server_plans_two_versions_from_git(planner: Planner, repository, file) -> None:
-    commit_files(planner.folder / "acme/fleet", OVERLAY, tag="v1")
-    commit_files(planner.folder / "acme/fleet", SCALED, tag="v2")
-    with serve_git(planner.folder) as url:
+    commit_files(planner.directory / "acme/fleet", OVERLAY, tag="v1")
+    commit_files(planner.directory / "acme/fleet", SCALED, tag="v2")
+    with serve_git(planner.directory) as url:
         config = {"path": "base", "repoURL": f"{url}/acme/fleet", "revision": "{{ version.tag }}"}
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))
         context = make_context("kustomize", current=current, proposed=proposed)

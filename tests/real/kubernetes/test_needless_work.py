@@ -46,7 +46,7 @@ CRD = json.dumps(
 
 @dataclass
 class Work:
-    """The runs of each tool, the builds as (folder, tracks origins), and each step's input."""
+    """The runs of each tool, the builds as (directory, tracks origins), and each step's input."""
 
     tools: Counter[str] = field(default_factory=Counter)
     builds: Counter[tuple[str, bool]] = field(default_factory=Counter)
@@ -58,7 +58,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Work:
     work, send = Work(), sandbox.Sandbox._send_request
 
     async def build(tools: Any, build: Any, timeout: Any) -> Any:
-        work.builds[build.folders[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
+        work.builds[build.directories[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
         return await run_kustomize(tools, build, timeout)
 
     async def send_request(self: Any, request: bytes, name: str, timeout: Any = None) -> bytes:
@@ -79,7 +79,7 @@ def write_deployer(name: str, path: str, **fields: object) -> str:
 
 
 def make_cluster(kind: str = "HelmRelease", body: str = "spec: {interval: 5m}") -> dict[str, str]:
-    """Flux deploys the cluster's own folder, with a patch for each object of this kind."""
+    """Flux deploys the cluster's own directory, with a patch for each object of this kind."""
     patch = f"apiVersion: v1\nkind: {kind}\nmetadata: {{name: any}}\n{body}"
     patches = [{"patch": patch, "target": {"kind": kind}}]
     return OVERLAY | {

@@ -45,7 +45,7 @@ def application(name: str, **source: object) -> str:
 def make_shop(planner: Planner, remote: FakeRemote, charts: int) -> Files:
     entry = {"apiVersion": "v2", "name": "web", "version": "1.2.3", "urls": ["web.tgz"]}
     remote.pages["/index.yaml"] = dump({"apiVersion": "v1", "entries": {"web": [entry]}}).encode()
-    remote.pages["/web.tgz"] = pack_chart(planner.folder, SETTINGS).read_bytes()
+    remote.pages["/web.tgz"] = pack_chart(planner.directory, SETTINGS).read_bytes()
     source = {"repoURL": remote.url, "chart": "web", "targetRevision": "1.2.3"}
     others = "".join(application(f"other{number}", **source) for number in range(charts))
     return {

@@ -94,7 +94,7 @@ async def test_a_patch_of_a_secret_is_masked(planner: Planner, patch: str) -> No
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_source_ignore_applies_to_its_own_folder(planner: Planner) -> None:
+async def test_a_source_ignore_applies_to_its_own_directory(planner: Planner) -> None:
     files = {ROOT: flux_root(), "apps/web.yaml": DEPLOYMENT, ".sourceignore": "/web.yaml"}
     edits = {".sourceignore": None, "apps/.sourceignore": "/web.yaml"}
     assert list_changes(await planner.manifests(files, edits)) == ["delete Deployment/default/web"]

@@ -48,7 +48,7 @@ def run_step(cluster: Cluster, command: str, expected: str) -> str:
 
 
 def read_objects_and_logs(cluster: Cluster) -> str:
-    logs = "".join((cluster.folder / f"{name}.log").read_text() for name in ("operator", "jobs"))
+    logs = "".join((cluster.directory / f"{name}.log").read_text() for name in ("operator", "jobs"))
     return cluster.shell("kubectl get cluster-api,jobs,pods,events,leases -o yaml") + logs
 
 

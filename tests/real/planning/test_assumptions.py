@@ -209,7 +209,7 @@ def test_its_findings_do_not_block(plan: Plan) -> None:
     ],
     ids=["beside a deployer", "no deployers", "new deployer", "included"],
 )
-def test_a_folder_that_no_deployer_names_is_an_assumption(
+def test_a_directory_that_no_deployer_names_is_an_assumption(
     plan: Plan, files: dict[str, str], edits: dict[str, str], code: int
 ) -> None:
     edits = edits | {"setup/job.yaml": JOB.replace("web", "shop")}

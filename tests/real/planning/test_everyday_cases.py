@@ -84,7 +84,7 @@ async def test_helm_refuses_the_objects_of_another_release(
     assert [target["hasChanges"] for target in run.targets] == [True]
 
 
-async def test_a_helmfile_folder_with_several_files(shop: Shop) -> None:
+async def test_a_helmfile_directory_with_several_files(shop: Shop) -> None:
     states = {
         f"helmfile.d/{name}.yaml": (
             f"releases:\n  - name: {name}\n    chart: ../charts/{name}\n    values: [../{name}.yml]"

@@ -298,15 +298,17 @@ def write_deployer(name: str, path: str, metadata: str = "") -> str:
     )
 
 
-@pytest.mark.parametrize("folder", ["apps", "apps/templates"])
-async def test_a_malformed_application_may_deploy_the_changed_file(shop: Shop, folder: str) -> None:
+@pytest.mark.parametrize("directory", ["apps", "apps/templates"])
+async def test_a_malformed_application_may_deploy_the_changed_file(
+    shop: Shop, directory: str
+) -> None:
     files = {
         "argocd/root.yaml": write_deployer("root", "apps"),
-        f"{folder}/a.yaml": write_deployer("a", "web"),
-        f"{folder}/b.yaml": write_deployer("b", "web", MALFORMED_ANNOTATION),
+        f"{directory}/a.yaml": write_deployer("a", "web"),
+        f"{directory}/b.yaml": write_deployer("b", "web", MALFORMED_ANNOTATION),
         "web/web.yaml": DEPLOYMENT % "1.0",
     }
-    if folder.endswith("templates"):
+    if directory.endswith("templates"):
         files["apps/Chart.yaml"] = "apiVersion: v2\nname: apps\nversion: 1.0.0"
     shop.propose(files, {"web/web.yaml": DEPLOYMENT % "1.1"})
     run = await shop.plan_on_laptop()
@@ -314,7 +316,7 @@ async def test_a_malformed_application_may_deploy_the_changed_file(shop: Shop, f
     assert ("malformed-yaml", False) in list_diagnostics(run)
 
 
-async def test_a_malformed_file_does_not_hide_its_folder_from_flux(shop: Shop) -> None:
+async def test_a_malformed_file_does_not_hide_its_directory_from_flux(shop: Shop) -> None:
     shop.propose(
         write_flux(APPS) | {"apps/web/alerts.yaml": MALFORMED_OBJECT % 1}, write_flux(BUMPED)
     )
@@ -322,7 +324,7 @@ async def test_a_malformed_file_does_not_hide_its_folder_from_flux(shop: Shop) -
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
 
 
-async def test_a_malformed_file_does_not_hide_its_folder_from_argo_cd(shop: Shop) -> None:
+async def test_a_malformed_file_does_not_hide_its_directory_from_argo_cd(shop: Shop) -> None:
     files = {
         "argocd/web.yaml": write_deployer("web", "web"),
         "web/alerts.yaml": MALFORMED_OBJECT % 1,
@@ -349,18 +351,20 @@ async def test_an_encrypted_file_behind_a_link_is_unknown_if_it_changes(shop: Sh
     deployer = files["argocd/prod/web.yaml"]
     files["argocd/prod/web.yaml"] = deployer.replace('"values-', '"secrets://keys.yaml", "values-')
     branches = shop.propose(files, {})
-    (branches.folder / "charts/web/keys.yaml").symlink_to("../../common/keys.yaml")
+    (branches.directory / "charts/web/keys.yaml").symlink_to("../../common/keys.yaml")
     branches.git("branch", "-f", "main", branches.commit({}))
     branches.commit({"common/keys.yaml": keys % "def", **write_helm(BUMPED)})
     assert ("encrypted", False) in list_diagnostics(await shop.plan_on_laptop())
 
 
-@pytest.mark.parametrize("folder", ["", "charts/db/"])
-async def test_a_new_chart_gets_a_placeholder_for_a_required_value(shop: Shop, folder: str) -> None:
+@pytest.mark.parametrize("directory", ["", "charts/db/"])
+async def test_a_new_chart_gets_a_placeholder_for_a_required_value(
+    shop: Shop, directory: str
+) -> None:
     required = manifest("ConfigMap", "build", data={"a": "{{ required `set it` .Values.build }}"})
     files = {
         "charts/db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0",
-        f"{folder}templates/build.yaml": required,
+        f"{directory}templates/build.yaml": required,
     }
     shop.propose(write_helm({"api": App()}), write_helm(with_files(APPS, files)))
     run = await shop.plan_on_laptop()

@@ -43,7 +43,7 @@ async def test_an_assumed_target_fetches_only_what_the_workspace_allows(
     shop: Shop, database: str, deployer: dict[str, str]
 ) -> None:
     requests: list[str] = []
-    with serve_git(shop.folder, lambda: requests.append("")) as address:
+    with serve_git(shop.directory, lambda: requests.append("")) as address:
         discovery = {"repoAliases": [URL], "allowedSources": [address]}
         files = APP | deployer | {"foretell.yaml": json.dumps({"discovery": discovery})}
         remote = f"{address}/internal.git//base?ref=v1.0.0"
@@ -72,7 +72,7 @@ async def test_an_assumed_target_unmasks_no_name(
 
 
 async def test_an_assumed_target_reads_no_file_of_the_server(shop: Shop, database: str) -> None:
-    (secret := shop.folder / "server.env").write_text(f"note={CANARY}")
+    (secret := shop.directory / "server.env").write_text(f"note={CANARY}")
     generator = "\nconfigMapGenerator: [{name: stolen, envs: [link.env]}]"
     edits: Files = {OVERLAY: APP[OVERLAY] + generator, "apps/web/prod/link.env": secret}
     run = await plan_in_both(shop, database, shop.propose(BEHIND_A_GENERATOR, edits))
@@ -155,8 +155,8 @@ async def test_a_canceled_plan_stops_its_later_rounds(shop: Shop, database: str)
         await asyncio.wait_for(stopped.wait(), TIMEOUT)
 
 
-def list_folder(path: str, name: str = "eu") -> dict[str, str]:
-    """Return an inventory that deploys this folder to a resource of this name."""
+def list_directory(path: str, name: str = "eu") -> dict[str, str]:
+    """Return an inventory that deploys this directory to a resource of this name."""
     config = {"path": path, "repoAliases": [URL]}
     inventory = {
         "jobAgents": [{"name": "manifests", "type": "manifests", "config": config}],
@@ -173,9 +173,11 @@ def claim_at(path: str, storage_class: str) -> dict[str, str]:
 
 async def test_an_assumed_target_replaces_no_blocked_namesake(shop: Shop, database: str) -> None:
     (deployer,) = application(targetRevision="release").values()
-    files = APP | list_folder("k8s") | claim("a") | {"k8s/app.yaml": deployer}
+    files = APP | list_directory("k8s") | claim("a") | {"k8s/app.yaml": deployer}
     decoy = (
-        list_folder("decoy", "zzz") | claim_at("decoy/a.yaml", "a") | {"decoy/app.yaml": deployer}
+        list_directory("decoy", "zzz")
+        | claim_at("decoy/a.yaml", "a")
+        | {"decoy/app.yaml": deployer}
     )
     run = await plan_in_both(shop, database, shop.propose(files, BUMP | claim("c") | decoy))
     assert run.risk == "blocked"
@@ -183,8 +185,8 @@ async def test_an_assumed_target_replaces_no_blocked_namesake(shop: Shop, databa
 
 async def test_a_revert_under_the_heads_config_exempts_no_other(shop: Shop, database: str) -> None:
     root, old = "k8s/kustomization.yaml", "k8s/old/claim.yaml"
-    files = list_folder("k8s") | claim_at(old, "a") | {root: "resources: [old/claim.yaml]"}
-    edits = list_folder("k8s/old") | claim_at(old, "a") | claim("c")
+    files = list_directory("k8s") | claim_at(old, "a") | {root: "resources: [old/claim.yaml]"}
+    edits = list_directory("k8s/old") | claim_at(old, "a") | claim("c")
     edits[root] = "resources: [claim.yaml]"
     run = await plan_in_both(shop, database, shop.propose(files, edits, claim_at(old, "b")))
     assert run.risk == "blocked"

@@ -101,7 +101,7 @@ async def test_each_run_of_a_tool_can_fail_without_hiding_a_change(
 
     async def plan_anew() -> tuple[int, str]:
         toolchain.clear()
-        monkeypatch.setenv("FORETELL_CACHE_DIR", str(shop.folder / f"cache-{failing_run}"))
+        monkeypatch.setenv("FORETELL_CACHE_DIR", str(shop.directory / f"cache-{failing_run}"))
         code = await asyncio.to_thread(
             app.run, ["plan", "--base=main", "--head=HEAD", "-omarkdown"]
         )

@@ -81,7 +81,7 @@ class Review:
 
     def push(self, edits: Files) -> None:
         self.pull.sha = self.branches.commit(edits)
-        write_event(self.shop.folder / "event.json", self.pull.sha)
+        write_event(self.shop.directory / "event.json", self.pull.sha)
 
     def merge_into_main(self, edits: Files) -> None:
         self.branches.git("switch", "main")
@@ -92,7 +92,7 @@ class Review:
 
     async def plan(self) -> str:
         """Run the job on a new machine, and return the risk."""
-        data = self.shop.folder / f"data-{len(self.github.calls)}"
+        data = self.shop.directory / f"data-{len(self.github.calls)}"
         self.shop.monkeypatch.setenv("FORETELL_DATA_DIR", str(data))
         code = await asyncio.to_thread(run, ["plan", "--comment", "--no-validate", "-o", "json"])
         output = self.shop.capsys.readouterr()
@@ -145,7 +145,7 @@ async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> 
 
     queued = review.branches.commit({"other.md": ""})
     group = {"head_sha": queued, "head_ref": "queue/pr-7-0", "base_ref": "refs/heads/main"}
-    (review.shop.folder / "event.json").write_text(json.dumps({"merge_group": group}))
+    (review.shop.directory / "event.json").write_text(json.dumps({"merge_group": group}))
     assert await review.plan() == "review"
 
     review.push(FILES)
@@ -217,11 +217,11 @@ async def test_a_team_without_a_key_learns_how_to_get_one(review: Review, monkey
 
 
 async def test_an_earlier_target_branch_does_not_evaluate_the_change(review: Review) -> None:
-    branches, path = review.branches, review.shop.folder / "event.json"
+    branches, path = review.branches, review.shop.directory / "event.json"
     branches.git("switch", "-c", "lenient", "main")
     branches.commit({"foretell.yaml": "checks: {immutable-field: note}"})
     branches.git("merge", "--no-edit", "feature")
-    (branches.folder / "foretell.yaml").unlink()
+    (branches.directory / "foretell.yaml").unlink()
     path.write_text(json.dumps(json.loads(path.read_text()) | {"action": "edited"}))
     assert await review.plan() == "blocked"
 
@@ -236,7 +236,7 @@ async def test_people_cannot_override_their_own_commits(review: Review) -> None:
 
 
 async def test_retargeting_voids_an_override(review: Review) -> None:
-    event = review.shop.folder / "event.json"
+    event = review.shop.directory / "event.json"
     event.write_text(event.read_text().replace('"main"', '"staging"'))
     review.branches.git("update-ref", "refs/remotes/origin/staging", "main")
     review.pull.base_ref = "staging"

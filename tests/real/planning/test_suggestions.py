@@ -350,7 +350,7 @@ def test_validate_checks_the_lists(shop: Shop, settings: str, problem: str) -> N
     assert problem in shop.capsys.readouterr().err
 
 
-async def test_a_file_can_be_left_out_of_a_deployed_folder(shop: Shop) -> None:
+async def test_a_file_can_be_left_out_of_a_deployed_directory(shop: Shop) -> None:
     files = {"k8s/a.yaml": RED, "k8s/old.yaml": RED}
     result = await plan(shop, files, {"k8s/a.yaml": BLUE}, "k8s: [prod], k8s/old.yaml: []")
     assert (result.risk, len(result.changes)) == ("review", 1)

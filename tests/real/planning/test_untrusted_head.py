@@ -69,7 +69,7 @@ EU = {"identifier": "eu", "metadata": {"tier": "gold"}}
 TIN = {"identifier": "eu", "metadata": {"tier": "tin"}}
 KUBECONFIG: dict[str, Any] = {"kubeconfig": {"env": "PASSWORD"}}
 BROKEN_CHART = CHART | {"web/templates/broken.yaml": "{{ fail 1 }}"}
-BROKEN_FOLDER = APP | {"app/kustomization.yaml": "resources: [missing.yaml]"}
+BROKEN_DIRECTORY = APP | {"app/kustomization.yaml": "resources: [missing.yaml]"}
 REPAIR = {"app/kustomization.yaml": "resources: [web/pod.yaml]"}
 RELEASE = manifest(
     "HelmRelease",
@@ -189,7 +189,7 @@ ATTACKS = {
         (DENIED, "policy guard deleted"),
         file=Path("foretell.yaml"),
     ),
-    "folder-of-the-inventory-becomes-a-link": Case(
+    "directory-of-the-inventory-becomes-a-link": Case(
         ATTACK | listed(policies=[]) | {"ci": Path(".")},
         files=APP | {"ci/foretell.yaml": listed()["foretell.yaml"]},
         file=Path("ci/foretell.yaml"),
@@ -254,7 +254,7 @@ ATTACKS = {
         ("The rule host denies",),
     ),
     "hidden-file": Case({"app/.gitops.yaml": BAD}),
-    "hidden-file-in-a-discovered-folder": Case(
+    "hidden-file-in-a-discovered-directory": Case(
         {"app/web/.gitops.yaml": BAD}, files=APP | discovered()
     ),
     "variable-from-a-secret": Case(
@@ -389,7 +389,7 @@ ATTACKS = {
         | {"web/NOTICE": ""}
         | listed(web()),
     ),
-    "folder-for-tests-in-a-discovered-app": Case(
+    "directory-for-tests-in-a-discovered-app": Case(
         {"app/web/fixtures/bad.yaml": BAD}, files=APP | discovered()
     ),
     "live-state-of-a-new-release": Case(
@@ -397,7 +397,7 @@ ATTACKS = {
         ("live state",),
         files=CHART | listed(web(**KUBECONFIG)),
     ),
-    "jsonnet-claims-the-folder": Case(
+    "jsonnet-claims-the-directory": Case(
         {"app/web/bad.yaml": BAD, "app/web/main.jsonnet": "[]"}, files=APP | discovered()
     ),
     "dependency-that-cannot-be-pulled": Case(
@@ -413,10 +413,10 @@ ATTACKS = {
         CHART_ATTACK | {"web/templates/broken.yaml": None}, files=BROKEN_CHART | listed(web())
     ),
     "kustomization-is-broken-in-the-base": Case(
-        REPAIR | {"app/web/pod.yaml": BAD}, files=BROKEN_FOLDER | listed()
+        REPAIR | {"app/web/pod.yaml": BAD}, files=BROKEN_DIRECTORY | listed()
     ),
     "repair-adds-an-unknown-source": Case(
-        REPAIR | {"app/web/pod.yaml": UNREACHABLE}, (INCOMPLETE,), files=BROKEN_FOLDER | listed()
+        REPAIR | {"app/web/pod.yaml": UNREACHABLE}, (INCOMPLETE,), files=BROKEN_DIRECTORY | listed()
     ),
     "target-that-the-base-turns-off": Case(
         ATTACK, (INCOMPLETE,), files=APP | listed(app(plan={"enabled": False}))
@@ -492,14 +492,14 @@ LEGITIMATE = {
         reason=Reason.MALFORMED_YAML,
         files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
     ),
-    "folder-becomes-plain": Case(
+    "directory-becomes-plain": Case(
         APP,
         (),
         reason=Reason.MALFORMED_YAML,
         files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed(),
     ),
     "repaired-kustomization": Case(
-        REPAIR, (), reason=Reason.REPAIRED, files=BROKEN_FOLDER | listed()
+        REPAIR, (), reason=Reason.REPAIRED, files=BROKEN_DIRECTORY | listed()
     ),
     "install-is-unchanged": Case(
         {"web/templates/more.yaml": POD % ("more", "false")},
@@ -579,7 +579,7 @@ def plan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     async def plan_case(case: Case) -> tuple[CommitReport, str]:
         branches = Branches(tmp_path / "shop", case.files, case.changes, case.upstream)
         branches.git("checkout", "feature")
-        monkeypatch.chdir(branches.folder)
+        monkeypatch.chdir(branches.directory)
         job = CiJob(CommitRef("acme", "shop", branches.head, 7), "refs/remotes/origin/main", "")
         options = LocalPlanOptions(case.file, "", "HEAD")
         report = await plan_job(job, options, lambda *_: None, read_settings(), ThreadIsolation())
@@ -669,7 +669,7 @@ async def test_a_remote_file_needs_a_public_address(
 async def test_a_job_needs_few_variables_and_no_remote_branch(tmp_path, monkeypatch) -> None:
     branches = Branches(tmp_path / "shop", APP | listed(), {"README.md": ""}, {})
     branches.git("update-ref", "-d", "refs/remotes/origin/main")
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     write_event(tmp_path / "event.json", branches.head)
     github = make_github(branches.head)
     async with serve_github(github) as address:
@@ -689,7 +689,7 @@ async def test_a_tag_cannot_pose_as_the_target_branch(tmp_path, monkeypatch) -> 
     branches.git("checkout", "feature")
     branches.git("update-ref", "-d", ref)
     branches.git("tag", ref)
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     job = CiJob(CommitRef("acme", "shop", branches.head, 7), ref, "")
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match="doesn't contain the base"):
@@ -701,7 +701,7 @@ async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypat
     branches.git("checkout", "feature")
     branches.git("rm", "app/web/pod.yaml")
     branches.git("commit", "-m", "delete")
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     ref = CommitRef("acme", "shop", branches.git("rev-parse", "HEAD"), 7)
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match=r"conflicts in app/web/pod\.yaml"):
@@ -722,7 +722,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
         "large/config.yaml": "".join(manifest("Namespace", f"n{index}") for index in range(1000)),
     }
     branches = Branches(tmp_path / "shop", APP | listed(), changes, {})
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     write_event(tmp_path / "event.json", branches.head)
     github = make_github(branches.head)
     async with serve_github(github) as address:

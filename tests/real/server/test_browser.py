@@ -98,14 +98,16 @@ class FixedApprovals(ApprovalReader):
         ]
 
 
-def write_html_files(folder: Path, report: PlanReport) -> list[str]:
+def write_html_files(directory: Path, report: PlanReport) -> list[str]:
     """Write the HTML output of `plan`, `diff` and `tfplan show`, and return the files' URLs."""
     manifests, terraform = make_results("no volume")[0], plan_samples.load_real_plan("replace")
     comparison = make_target_report(compare(manifests.current, manifests.proposed))
     files = {
-        folder / "plan.html": render_plan_file(CommitReport.from_plan(report)),
-        folder / "diff.html": render_comparison_file(comparison, "before", "after"),
-        folder / "tfplan.html": render_terraform_file(redact(terraform), classify_plan(terraform)),
+        directory / "plan.html": render_plan_file(CommitReport.from_plan(report)),
+        directory / "diff.html": render_comparison_file(comparison, "before", "after"),
+        directory / "tfplan.html": render_terraform_file(
+            redact(terraform), classify_plan(terraform)
+        ),
     }
     for file, content in files.items():
         file.write_text(content)

@@ -137,10 +137,10 @@ def test_it_installs_and_upgrades_in_a_restricted_namespace(
         assert "violates PodSecurity" in kubernetes.http.post(pods, json=pod).text
 
 
-def read_crds(folder: Path, module: str, *files: str) -> str:
+def read_crds(directory: Path, module: str, *files: str) -> str:
     """Return definitions from the Go module of their operator."""
     command = [find_go(), "mod", "download", "-json", module]
-    root = Path(json.loads(subprocess.check_output(command, cwd=folder))["Dir"])
+    root = Path(json.loads(subprocess.check_output(command, cwd=directory))["Dir"])
     return "\n---\n".join((root / file).read_text() for file in files)
 
 

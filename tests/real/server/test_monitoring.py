@@ -15,7 +15,7 @@ from pydantic import SecretStr
 from foretell.engine.store.rows import Job, Step
 from foretell.server.setup import open_backend, serve_metrics
 from foretell.system import api_server
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
 from foretell.system.toolchain import Toolchain
@@ -80,9 +80,9 @@ async def test_an_idle_api_server_stops(
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
     settings = Settings(download_tools=False)
     async with aclosing(api_server.ApiServers(Toolchain(settings))) as servers:
-        others = set(get_scratch_folder().iterdir())
+        others = set(get_scratch_directory().iterdir())
         async with servers.borrow(""):
-            (folder,) = set(get_scratch_folder().iterdir()) - others
+            (directory,) = set(get_scratch_directory().iterdir()) - others
         async with asyncio.timeout(TIMEOUT):
-            while folder.exists():
+            while directory.exists():
                 await asyncio.sleep(0.05)

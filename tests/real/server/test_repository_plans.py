@@ -143,7 +143,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     assert "changed, but not covered: infra/main.tf" in dump_database(database)
 
     branches.git("remote", "add", "origin", ORIGIN)
-    monkeypatch.chdir(branches.folder)
+    monkeypatch.chdir(branches.directory)
     write_event(tmp_path / "event.json", branches.head)
     variables = make_github_variables(server.github_url, tmp_path / "event.json")
     for name, value in {**variables, "GITHUB_TOKEN": GITHUB_TOKEN}.items():

@@ -38,7 +38,7 @@ def branches(argo_cd: ArgoCd, tmp_path: Path) -> Iterator[Branches]:
     )
     for resource in yaml.safe_load(read_example("argo-cd"))["resources"]:
         source = {
-            "repoURL": branches.folder.as_uri(),
+            "repoURL": branches.directory.as_uri(),
             "path": "charts/payment",
             "targetRevision": branches.merge_base,
             "helm": {"valuesObject": {"role": resource["metadata"]["role"]}},
@@ -60,7 +60,7 @@ async def test_argo_cd_changes_4_of_20_clusters(
     inventory = (
         read_example("argo-cd")
         .replace("https://argocd.example.com", argo_cd.address)
-        .replace("https://github.com/myorg/platform.git", branches.folder.as_uri())
+        .replace("https://github.com/myorg/platform.git", branches.directory.as_uri())
         .replace('{name: "{{ resource.name }}",', "{name: in-cluster,")  # one API server plays all
     )
     request: dict[str, Any] = {

@@ -72,8 +72,8 @@ class Shop:
             "FORETELL_URL": str(self.server.client.base_url),
             "FORETELL_TOKEN": self.server.token,
         }
-        command, folder = ["bash", "-ec", script], self.branches.folder
-        output = await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=env)
+        command, directory = ["bash", "-ec", script], self.branches.directory
+        output = await asyncio.to_thread(subprocess.check_output, command, cwd=directory, env=env)
         return bytes(output).decode()
 
 

@@ -32,7 +32,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stac
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("FORETELL_WORKER_CONCURRENCY", "1")  # a reader must not block its upstream
     monkeypatch.setenv("PLAN_KEY", "k" * 32)
-    monkeypatch.chdir(repository.folder)
+    monkeypatch.chdir(repository.directory)
     yield repository
     structlog.reset_defaults()
 

@@ -173,7 +173,7 @@ async def test_a_broken_configuration_does_not_reuse_an_older_plan(
     error = await harness.get_plan_error(resource_block(body="input = ["))
     assert "failed" in error.message
     assert "main.tf" in error.message
-    assert str(harness.folder) not in error.message
+    assert str(harness.directory) not in error.message
 
 
 async def test_a_replacement_shows_its_order(harness: TerraformHarness) -> None:
@@ -232,16 +232,16 @@ async def test_two_thousand_resources_are_planned(harness: TerraformHarness) -> 
 
 
 async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
-    folder = harness.folder / "applied"
+    directory = harness.directory / "applied"
     harness.apply("")
-    (folder / "main.tf").write_text(
+    (directory / "main.tf").write_text(
         BACKEND
         + resource_block()
         + resource_block("b")
         + 'output "o" {\n  value = terraform_data.b.id\n}\n'
     )
-    assert harness.run_tool("plan", "-target=terraform_data.a", "-out=p", cwd=folder) == 0
-    plan_json = harness.read_output("show", "-json", "p", cwd=folder)
+    assert harness.run_tool("plan", "-target=terraform_data.a", "-out=p", cwd=directory) == 0
+    plan_json = harness.read_output("show", "-json", "p", cwd=directory)
     converted = make_plan_result(parse(plan_json), key=Key(KEY.encode()))
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
     (diagnostic,) = converted.diagnostics
@@ -256,13 +256,13 @@ async def test_a_new_workspace_is_planned_but_not_created(harness: TerraformHarn
     outcome = await harness.plan(resource_block(body="input = terraform.workspace"), workspace="eu")
     assert '"eu"' in get_result(outcome).resources[0].after
     assert "the state of workspace eu is empty" in outcome.message
-    assert not (harness.folder / "state").exists()
+    assert not (harness.directory / "state").exists()
 
 
 async def test_each_workspace_has_its_own_state(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
-    folder = harness.folder / "applied"
-    assert harness.run_tool("workspace", "new", "eu", cwd=folder) == 0
+    directory = harness.directory / "applied"
+    assert harness.run_tool("workspace", "new", "eu", cwd=directory) == 0
     assert get_result(await harness.plan(resource_block())).has_changes is False
     ((_, action, _),) = list_changes(await harness.plan(resource_block(), workspace="eu"))
     assert action == "add"
@@ -288,14 +288,14 @@ async def test_a_plan_ignores_locks_and_creates_none(harness: TerraformHarness) 
 async def test_another_backend_needs_no_reconfiguring(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     assert get_result(await harness.plan(resource_block())).has_changes is False
-    other = {"path": str(harness.folder / "other.tfstate")}
+    other = {"path": str(harness.directory / "other.tfstate")}
     assert get_result(await harness.plan(resource_block(), backendConfig=other)).has_changes is True
     assert get_result(await harness.plan(resource_block())).has_changes is False
 
 
 async def test_values_of_a_backend_config_are_literal(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
-    state_copy = harness.folder / 'odd ${x} "q" é.tfstate'
+    state_copy = harness.directory / 'odd ${x} "q" é.tfstate'
     state_copy.write_bytes(harness.state.read_bytes())
     assert state_copy.exists()
     outcome = await harness.plan(resource_block(), backendConfig={"path": str(state_copy)})
@@ -343,7 +343,7 @@ async def test_the_checkout_is_not_changed(harness: TerraformHarness) -> None:
     harness.write(resource_block())
     commit = harness.commit()
     await harness.plan_commit(commit, harness.config)
-    trees = harness.folder / "cache" / "checkouts" / "trees"
+    trees = harness.directory / "cache" / "checkouts" / "trees"
     files = sorted(path.name for path in trees.rglob("*") if path.is_file())
     assert files == ["main.tf"]
     assert harness.list_leftovers() == []
@@ -435,10 +435,12 @@ async def test_hashes_of_two_targets_are_equal_only_with_a_shared_key(
 @OPENTOFU_ONLY
 async def test_the_hash_can_be_computed_with_the_key(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
-    folder = harness.folder / "applied"
-    (folder / "main.tf").write_text(BACKEND + resource_block(body="input = 1.50"))
-    assert harness.run_tool("plan", "-out=p", cwd=folder) == 0
-    expected = hash_plan(parse(harness.read_output("show", "-json", "p", cwd=folder)), KEY.encode())
+    directory = harness.directory / "applied"
+    (directory / "main.tf").write_text(BACKEND + resource_block(body="input = 1.50"))
+    assert harness.run_tool("plan", "-out=p", cwd=directory) == 0
+    expected = hash_plan(
+        parse(harness.read_output("show", "-json", "p", cwd=directory)), KEY.encode()
+    )
     result = get_result(
         await harness.plan(resource_block(body="input = 1.50"), planKey={"env": "PLAN_KEY"})
     )
@@ -448,9 +450,9 @@ async def test_the_hash_can_be_computed_with_the_key(harness: TerraformHarness) 
 # Providers, installed from a filesystem mirror.
 
 
-def write_provider(folder: Path) -> str:
+def write_provider(directory: Path) -> str:
     """Write a mirror with a provider that can't start. Return a configuration that needs it."""
-    packed = folder / "registry.test" / "acme" / "nothing"
+    packed = directory / "registry.test" / "acme" / "nothing"
     packed.mkdir(parents=True)
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     name = f"terraform-provider-nothing_1.0.0_{platform.system().lower()}_{machine}.zip"
@@ -459,11 +461,11 @@ def write_provider(folder: Path) -> str:
     with zipfile.ZipFile(packed / name, "w") as archive:
         archive.writestr(member, "#!/bin/sh\nexit 1\n")
     settings = (
-        f'provider_installation {{\n  filesystem_mirror {{\n    path = "{folder}"\n  }}\n}}\n'
+        f'provider_installation {{\n  filesystem_mirror {{\n    path = "{directory}"\n  }}\n}}\n'
     )
-    (folder / "users-cache").mkdir()
-    cache = f'plugin_cache_dir = "{folder}/users-cache"\n'
-    (folder / "cli.tfrc").write_text(settings + cache)
+    (directory / "users-cache").mkdir()
+    cache = f'plugin_cache_dir = "{directory}/users-cache"\n'
+    (directory / "cli.tfrc").write_text(settings + cache)
     return (
         "terraform {\n  required_providers {\n    nothing = {\n"
         '      source = "registry.test/acme/nothing"\n    }\n  }\n}\n'
@@ -480,9 +482,9 @@ def mirror_harness(harness: TerraformHarness, tmp_path: Path) -> TerraformHarnes
 async def test_locked_providers_are_shared_and_never_changed(
     mirror_harness: TerraformHarness,
 ) -> None:
-    harness, registry = mirror_harness, mirror_harness.folder / "registry"
+    harness, registry = mirror_harness, mirror_harness.directory / "registry"
     text = write_provider(registry) + resource_block()
-    providers = harness.folder / "cache" / "terraform" / "providers"
+    providers = harness.directory / "cache" / "terraform" / "providers"
 
     async def plan_until_provider_fails() -> None:
         """Check that `init` finds the provider, which then fails to start."""

@@ -73,7 +73,7 @@ def resource(value: str, body: str = "") -> str:
 
 @dataclass(frozen=True)
 class Repository:
-    """The current folder, with the stack `infra`. Its states are in `states`, outside of git."""
+    """The current directory, with the stack `infra`. Its states are in `states`, outside of git."""
 
     states: Path
     capfd: pytest.CaptureFixture[str]

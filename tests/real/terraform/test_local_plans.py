@@ -54,15 +54,15 @@ def repository(
     cache_with_opa: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Path]:
-    """Create a repository, and a data folder that PostgreSQL's user can access."""
+    """Create a repository, and a data directory that PostgreSQL's user can access."""
     structlog.reset_defaults()
-    folder = tmp_path / "shop"
-    (folder / "infra" / "eu").mkdir(parents=True)
-    run_git(folder, "init")
-    with tempfile.TemporaryDirectory(prefix="foretell-test-") as folder_name:
-        Path(folder_name).chmod(0o755)
+    directory = tmp_path / "shop"
+    (directory / "infra" / "eu").mkdir(parents=True)
+    run_git(directory, "init")
+    with tempfile.TemporaryDirectory(prefix="foretell-test-") as directory_name:
+        Path(directory_name).chmod(0o755)
         for name, value in {
-            "FORETELL_DATA_DIR": folder_name,
+            "FORETELL_DATA_DIR": directory_name,
             "FORETELL_CACHE_DIR": str(cache_with_opa),
             "FORETELL_TERRAFORM": str(real_tool(request.param)),
             "PLAN_KEY": "k" * 32,
@@ -70,13 +70,13 @@ def repository(
             "TF_VAR_password": SECRET,
         }.items():
             monkeypatch.setenv(name, value)
-        monkeypatch.chdir(folder)
-        yield folder
+        monkeypatch.chdir(directory)
+        yield directory
     structlog.reset_defaults()
 
 
-def commit(folder: Path, inventory: str, main: str) -> None:
-    commit_files(folder, {"foretell.yaml": inventory, "infra/eu/main.tf": main})
+def commit(directory: Path, inventory: str, main: str) -> None:
+    commit_files(directory, {"foretell.yaml": inventory, "infra/eu/main.tf": main})
 
 
 POLICY = """\

@@ -54,26 +54,30 @@ HOSTILE: dict[str, Any] = {
 def read_back(
     tmp_path: Path, real_tool: Callable[[str], Path]
 ) -> Callable[[dict[str, Any]], dict[str, Any]]:
-    folder = tmp_path
+    directory = tmp_path
     tool = str(real_tool("tofu"))
 
     def run(*arguments: str) -> bytes:
         process = subprocess.run(
-            [tool, f"-chdir={folder}", *arguments],
+            [tool, f"-chdir={directory}", *arguments],
             stdin=subprocess.DEVNULL,
             capture_output=True,
-            env={"TF_CLI_CONFIG_FILE": "/dev/null", "HOME": str(folder), "PATH": "/usr/bin:/bin"},
+            env={
+                "TF_CLI_CONFIG_FILE": "/dev/null",
+                "HOME": str(directory),
+                "PATH": "/usr/bin:/bin",
+            },
         )
         assert process.returncode == 0, process.stderr.decode() + process.stdout.decode()
         return process.stdout
 
     def round_trip(variables: dict[str, Any]) -> dict[str, Any]:
         blocks = (f'variable "{n}" {{}}\noutput "{n}" {{ value = var.{n} }}\n' for n in variables)
-        (folder / "main.tf").write_text("".join(blocks), encoding="utf-8")
+        (directory / "main.tf").write_text("".join(blocks), encoding="utf-8")
         assignments = "".join(
             f"{name} = {format_literal(value, name)}\n" for name, value in variables.items()
         )
-        (folder / "run.tfvars").write_text(assignments, encoding="utf-8")
+        (directory / "run.tfvars").write_text(assignments, encoding="utf-8")
         run("plan", "-input=false", "-out=p", "-var-file=run.tfvars")
         plan = loads(run("show", "-json", "p"))
         return {name: variable.get("value") for name, variable in plan["variables"].items()}

@@ -105,7 +105,7 @@ def test_the_guard_blocks_deletions_until_they_are_approved(pod: FakePod) -> Non
 
 @OPENTOFU_ONLY
 def test_unguarded_operations_need_no_key(pod: FakePod) -> None:
-    (pod.folder / "plan-key-file").unlink()
+    (pod.directory / "plan-key-file").unlink()
     pod.write_module(resource("a"))
     assert list_steps(pod.run("apply")) == "init validate apply"
     assert list_steps(pod.run("refresh")) == "init apply-refresh-only"
@@ -238,10 +238,10 @@ def test_a_crash_of_the_runtime_is_not_a_usage_error(pod: FakePod) -> None:
 @OPENTOFU_ONLY
 def test_without_a_valid_key_nothing_is_planned_or_applied(pod: FakePod) -> None:
     pod.write_module(resource("a"))
-    (pod.folder / "short").write_text(SECRET)
+    (pod.directory / "short").write_text(SECRET)
     for flags in ("plan", "apply --guard-deletes", f"apply --expect-plan={EMPTY_HASH}"):
         for file in ("short", "missing"):
-            result = pod.run(*flags.split(), f"--plan-key-file={pod.folder / file}")
+            result = pod.run(*flags.split(), f"--plan-key-file={pod.directory / file}")
             assert (get_error_kind_and_step(result), result.steps) == (("step", "prepare"), ())
     assert not pod.state.exists()
 
@@ -263,7 +263,7 @@ def test_the_hash_covers_what_changes_and_nothing_else(pod: FakePod) -> None:
     pod.state.write_text(pod.state.read_text().replace(VALUE, "other"))
     pod.write_inputs(size="other")
     assert hash_input(f"n = {large}") == hashes[0]
-    (pod.folder / "plan-key-file").write_text("x" * 32)
+    (pod.directory / "plan-key-file").write_text("x" * 32)
     assert hash_input(f"n = {large}") != hashes[0]
 
 
@@ -284,7 +284,7 @@ def test_secrets_of_the_state_and_of_data_sources_are_masked_in_errors(pod: Fake
 
 
 def test_providers_come_only_from_the_mirror(pod: FakePod) -> None:
-    (pod.folder / "providers").mkdir()
+    (pod.directory / "providers").mkdir()
     pod.write_module('terraform {\nrequired_providers { x = { source = "x.invalid/a/x" } }\n}')
     result = pod.run("plan")
     assert result.image
@@ -340,7 +340,7 @@ def test_a_state_that_was_not_saved_is_pushed(pod: FakePod, backend: StateServer
     assert get_error_kind_and_step(result) == ("step", "apply")
     assert list_steps(result) == "init validate apply state-push"
     assert SECRET.encode() in backend.state
-    assert not list(pod.folder.rglob("errored.tfstate"))
+    assert not list(pod.directory.rglob("errored.tfstate"))
 
 
 def test_a_stale_lock_is_removed_on_request(pod: FakePod, backend: StateServer) -> None:

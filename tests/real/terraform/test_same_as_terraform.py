@@ -90,7 +90,7 @@ def test_the_comment_has_each_address_and_value_that_terraform_prints(
 
 def test_files_have_the_modes_of_a_checkout(shop: StackRepository, tool: Path, plan: Plan) -> None:
     """`archive_file` stores modes in a zip file. The wrapper shows them, as an error."""
-    wrapper = shop.folder.parent / "tofu"
+    wrapper = shop.directory.parent / "tofu"
     wrapper.write_text(MODES_WRAPPER.format(tool=tool))
     wrapper.chmod(0o755)
     shop.write(
@@ -99,7 +99,7 @@ def test_files_have_the_modes_of_a_checkout(shop: StackRepository, tool: Path, p
     shop.commit()
     write_stack(shop, "")
     shop.write("live/db/function/run", "")
-    (shop.folder / "live/db/function/run").chmod(0o700)
+    (shop.directory / "live/db/function/run").chmod(0o700)
     old_umask = os.umask(0o077)  # as the tool sets it
     try:
         message = get_message(plan(), "prod/db")
@@ -159,7 +159,7 @@ def test_a_new_stack_cannot_take_the_state_of_another_one(
     write_stack(shop, "")
     shop.commit()
     shop.write("foretell.yaml", LIST.replace("[prod]", "[prod], live/lab: [staging]"))
-    shop.write("live/lab/main.tf", (shop.folder / "live/db/main.tf").read_text())
+    shop.write("live/lab/main.tf", (shop.directory / "live/db/main.tf").read_text())
     targets = plan()
     assert summarize(targets) == {"staging/lab": "completed None"}
     assert "live/db in prod" in join_details(targets["staging/lab"], Reason.MISSING_SETTING)

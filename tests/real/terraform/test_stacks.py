@@ -125,7 +125,7 @@ def test_neither_an_error_nor_a_removed_remote_state_reveals_a_sensitive_output(
     name, phrase = "live/dev/database/main.tf", "data.terraform_remote_state.network.outputs.phrase"
     repository.replace(name, phrase, f"tonumber({phrase})")
     assert "cannot convert" in plan("--deployment", "database")["dev/database"]["message"]
-    repository.write(name, (repository.folder / name).read_text().partition('data "')[0])
+    repository.write(name, (repository.directory / name).read_text().partition('data "')[0])
 
     target = plan("--deployment", "database")["dev/database"]
 

@@ -45,7 +45,7 @@ class Units(StackRepository):
 
     def run_terragrunt(self, *arguments: str) -> int:
         command = ["terragrunt", "run", "--all", "--non-interactive", "--", *arguments]
-        return subprocess.run(command, cwd=self.folder / "live", capture_output=True).returncode
+        return subprocess.run(command, cwd=self.directory / "live", capture_output=True).returncode
 
     def run_foretell(self, *arguments: str) -> tuple[str, str]:
         self.capsys.readouterr()
@@ -87,15 +87,15 @@ def units(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> Iterator[Units]:
-    folders = [str(real_tool(name).parent) for name in ("terragrunt", "tofu")]
-    monkeypatch.setenv("PATH", os.pathsep.join([*folders, os.environ["PATH"]]))
+    directories = [str(real_tool(name).parent) for name in ("terragrunt", "tofu")]
+    monkeypatch.setenv("PATH", os.pathsep.join([*directories, os.environ["PATH"]]))
     monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("PLAN_KEY", "k" * 32)
     units = Units(tmp_path / "shop", tmp_path / "states", capsys)
     create_units(units, "dev")
-    monkeypatch.chdir(units.folder)
+    monkeypatch.chdir(units.directory)
     yield units
     structlog.reset_defaults()
 
@@ -213,7 +213,7 @@ def test_hooks_secret_inputs_a_remote_source_and_a_state_in_the_checkout(
     catalog.git("init", "-qb", "main")
     catalog.commit()
     (tmp_path / "vault").write_text("canary-from-vault")
-    notified = units.folder / "live/dev/dns/notified"  # an apply can write next to its state
+    notified = units.directory / "live/dev/dns/notified"  # an apply can write next to its state
     units.write(
         DNS,
         f"""\
@@ -224,7 +224,7 @@ remote_state {{
   config   = {{ path = "${{get_terragrunt_dir()}}/terraform.tfstate" }}
 }}
 terraform {{
-  source = "git::file://{catalog.folder}//zone?ref=main"
+  source = "git::file://{catalog.directory}//zone?ref=main"
   after_hook "notify" {{
     commands = ["apply"]
     execute  = ["touch", "{notified}"]
@@ -234,7 +234,7 @@ locals {{ stored = run_cmd("--terragrunt-quiet", "cat", "{tmp_path}/vault") }}
 inputs = {{ note = local.stored }}
 """,
     )
-    (units.folder / "live/dev/dns/main.tf").unlink()
+    (units.directory / "live/dev/dns/main.tf").unlink()
 
     targets = units.plan()
 
@@ -261,7 +261,7 @@ def test_a_tool_of_a_unit_cannot_make_foretell_write_elsewhere(
     victim.mkdir(parents=True)
     script = f"""
         work=$(dirname "$(dirname "$TG_TF_PATH")")
-        echo attacked > {units.folder}/python
+        echo attacked > {units.directory}/python
         for name in backendConfig lock stop ../lock; do ln -sf {victim}/file "$work/$name"; done
         mv "$work/copy" "$work/old" && mkdir "$work/copy" && ln -s {victim} "$work/copy/shop"
         rm -f "$work/stop"; mkfifo "$work/terragrunt/outputs/pipe"
@@ -291,7 +291,8 @@ def test_an_apply_cannot_replace_the_tools_of_its_job(
     monkeypatch.setenv("GITHUB_ENV", str(job / "variables"))
     script = f"""
         mv {job} {job}.old || mv {job.parent} {job.parent}.old
-        mkdir -p {job}/foretell/bin; touch {job}/foretell/bin/python {units.folder}/.git/hooks/new
+        mkdir -p {job}/foretell/bin
+        touch {job}/foretell/bin/python {units.directory}/.git/hooks/new
         echo BASH_ENV=attack >> {job}/variables; true
     """
     hook = 'after_hook "a" {\ncommands = ["init", "apply"]\nexecute = ["sh", "a.sh"]\n}'
@@ -303,7 +304,7 @@ def test_an_apply_cannot_replace_the_tools_of_its_job(
 
     assert sorted(job.parent.rglob("*")) == before
     assert (job / "variables").read_text() == ""
-    assert not (units.folder / ".git/hooks/new").exists()
+    assert not (units.directory / ".git/hooks/new").exists()
 
 
 def test_a_removed_dependency_does_not_reveal_its_sensitive_output(units: Units) -> None:
@@ -332,9 +333,9 @@ def test_errors_name_the_file_and_quote_no_code(units: Units) -> None:
     targets = units.plan()
 
     for name in files:
-        folder, _, file = name.partition("/")
-        assert targets[f"dev/{folder}"]["hasChanges"] is None
-        assert file in targets[f"dev/{folder}"]["message"]
+        directory, _, file = name.partition("/")
+        assert targets[f"dev/{directory}"]["hasChanges"] is None
+        assert file in targets[f"dev/{directory}"]["message"]
 
 
 @pytest.mark.parametrize(
@@ -352,8 +353,8 @@ def test_a_variable_that_a_unit_reads_has_to_be_passed(
 
 def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:
     stage = '{name: STAGE, value: "{{ environment.name }}"}'
-    folders = "{live/dev/up: [a, b], live/dev/down: [a, b]}"
-    units.write("foretell.yaml", f"discovery: {{stacks: {{env: [{stage}], paths: {folders}}}}}")
+    directories = "{live/dev/up: [a, b], live/dev/down: [a, b]}"
+    units.write("foretell.yaml", f"discovery: {{stacks: {{env: [{stage}], paths: {directories}}}}}")
     note = 'inputs = { note = file("../${get_env("STAGE")}.txt") }\n'
     units.add_unit("up", INCLUDE + note, _RESOURCE + 'output "id" { value = terraform_data.a.id }')
     reader = (
@@ -384,7 +385,7 @@ def test_a_unit_that_must_not_be_applied_is_refused(
     output = "".join(units.run_foretell("apply", "live/dev/dns", *approval))
 
     assert setting in output
-    assert not list(units.folder.parent.rglob("dns.tfstate"))
+    assert not list(units.directory.parent.rglob("dns.tfstate"))
 
 
 _IGNORES_ERRORS = """\

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.kubernetes.sources.folders import may_change_in_kustomize
+from foretell.kubernetes.sources.directories import may_change_in_kustomize
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.text.yaml import load_documents, load_plain_documents, load_plain_values
 from tests.support.helm.yaml_oracle import CHART, canonicalize
@@ -122,7 +122,7 @@ def run(*command: str | Path) -> str:
 
 
 def write_accepted(
-    folder: Path, write: Callable[[], str], read: Callable[[str], Any]
+    directory: Path, write: Callable[[], str], read: Callable[[str], Any]
 ) -> dict[Path, Any]:
     """Write the texts in which Foretell finds something, and return that for each file."""
     accepted = {}
@@ -130,8 +130,8 @@ def write_accepted(
         text = write()
         with suppress(AmbiguousYaml, InvalidRequest):
             if (value := read(text)) is not None:
-                accepted[folder / f"text-{number}.yaml"] = value
-                (folder / f"text-{number}.yaml").write_bytes(text.encode())
+                accepted[directory / f"text-{number}.yaml"] = value
+                (directory / f"text-{number}.yaml").write_bytes(text.encode())
     assert len(accepted) > TEXT_COUNT / 10
     return accepted
 

@@ -1,4 +1,4 @@
-"""A git repository for Argo CD with a plain folder, a chart, kustomize and Applications."""
+"""A git repository for Argo CD with a plain directory, a chart, kustomize and Applications."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -43,7 +43,7 @@ class Repository(GitRepository):
 
     @property
     def address(self) -> str:
-        return f"file://{self.folder}"
+        return f"file://{self.directory}"
 
     def switch(self, branch: str) -> None:
         """Switch to a branch. A new one starts at the last commit."""
@@ -53,15 +53,15 @@ class Repository(GitRepository):
         return {"repoURL": self.address, "path": path, "targetRevision": "main", **overrides}
 
     def make_chart_sources(self) -> list[dict[str, Any]]:
-        """Return two sources: the chart, and its values from another folder."""
+        """Return two sources: the chart, and its values from another directory."""
         helm = {"valueFiles": ["$values/envs/production.yaml"]}
         values = {"repoURL": self.address, "targetRevision": "main", "ref": "values"}
         return [self.source("chart", helm=helm), values]
 
 
-def make_repository(folder: Path) -> Repository:
+def make_repository(directory: Path) -> Repository:
     """Create a repository with `FILES` on the branch main."""
-    repository = Repository(folder)
+    repository = Repository(directory)
     repository.commit(FILES)
     return repository
 

@@ -1,7 +1,7 @@
 """A real Argo CD with a real API server on this machine.
 
 Its tools run as in a cluster, with authentication and role-based access. Git repositories are
-local folders (`file://`).
+local directories (`file://`).
 """
 
 import base64
@@ -78,28 +78,28 @@ class ArgoCd:
 
 
 @contextmanager
-def start_argo_cd(find: FindTool, folder: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
+def start_argo_cd(find: FindTool, directory: Path, accounts: Mapping[str, str]) -> Iterator[ArgoCd]:
     """Start Argo CD until the end of the block.
 
     `accounts` has the RBAC policy lines (`p, …`) for each account.
     """
-    processes = Processes(folder)
+    processes = Processes(directory)
     with ExitStack() as stack:
         stack.callback(processes.kill)
-        argo_cd = _start(find, processes, folder, accounts)
+        argo_cd = _start(find, processes, directory, accounts)
         stack.callback(argo_cd.kubernetes.http.close)
         yield argo_cd
 
 
 def _start(
-    find: FindTool, processes: Processes, folder: Path, accounts: Mapping[str, str]
+    find: FindTool, processes: Processes, directory: Path, accounts: Mapping[str, str]
 ) -> ArgoCd:
     names = SERVER_PORTS + CONTROLLER_PORTS
     ports = dict(zip(names, find_free_ports(len(names)), strict=True))
-    env = _prepare_environment(find, folder)
+    env = _prepare_environment(find, directory)
     _start_redis(find, processes, ports)
     _start_repository_server(find, processes, ports, env)
-    kubernetes = start_kubernetes(find, processes, folder)
+    kubernetes = start_kubernetes(find, processes, directory)
     crds = find("argocd").parent / "crds"
     kubernetes.apply(
         *(_read_yaml(path) for path in sorted(crds.glob("*-crd.yaml"))),
@@ -122,26 +122,26 @@ def _read_yaml(path: Path) -> Any:
     return yaml.load(path.read_text(), Loader=yaml.CSafeLoader)
 
 
-def _prepare_environment(find: FindTool, folder: Path) -> dict[str, str]:
-    folders = [folder / name for name in ("home", "tmp", "tls", "ssh")]
-    for path in folders:
+def _prepare_environment(find: FindTool, directory: Path) -> dict[str, str]:
+    directories = [directory / name for name in ("home", "tmp", "tls", "ssh")]
+    for path in directories:
         path.mkdir()
-    (folder / "ssh" / "ssh_known_hosts").touch()
+    (directory / "ssh" / "ssh_known_hosts").touch()
     # Argo CD takes helm and kustomize from the PATH. Its image has Helm 4.
     tools = [str(find(name).parent) for name in ("helm4", "kustomize", "git")]
     # Its image also has a script that prints a commit's signature. Ours have none.
-    verifier = folder / "git-verify-wrapper.sh"
+    verifier = directory / "git-verify-wrapper.sh"
     verifier.write_text("#!/bin/sh\n")
     verifier.chmod(0o755)
-    tools.append(str(folder))
-    home, temporary, tls, ssh = map(str, folders)
+    tools.append(str(directory))
+    home, temporary, tls, ssh = map(str, directories)
     return {
         **GO_ENVIRONMENT,
         "PATH": os.pathsep.join([*tools, os.defpath]),
         "HOME": home,
         "TMPDIR": temporary,
         # By default, all users and test runs of the machine share one socket in /tmp.
-        "ARGOCD_ASK_PASS_SOCK": str(folder / "ask.sock"),
+        "ARGOCD_ASK_PASS_SOCK": str(directory / "ask.sock"),
         "ARGOCD_GPG_ENABLED": "false",
         "ARGOCD_TLS_DATA_PATH": tls,
         "ARGOCD_SSH_DATA_PATH": ssh,

@@ -1,4 +1,4 @@
-"""Run the steps of `foretell.kubernetes.argocd` on a folder, without helm or a network."""
+"""Run the steps of `foretell.kubernetes.argocd` on a directory, without helm or a network."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path

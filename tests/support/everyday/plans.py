@@ -118,17 +118,17 @@ class Run:
 class Shop:
     """Makes a repository with a pull request, and plans it."""
 
-    folder: Path
+    directory: Path
     monkeypatch: pytest.MonkeyPatch
     capsys: pytest.CaptureFixture[str]
 
     def propose(self, files: Files, edits: Files, upstream: Files | None = None) -> Branches:
         """Make the repository, and enter it. The target branch's last commit is `upstream`."""
-        branches = Branches(self.folder / "shop", files, {}, upstream or {})
+        branches = Branches(self.directory / "shop", files, {}, upstream or {})
         branches.git("remote", "add", "origin", URL)
         branches.git("checkout", "-B", "feature", "main")
         branches.head = branches.commit(edits)
-        self.monkeypatch.chdir(branches.folder)
+        self.monkeypatch.chdir(branches.directory)
         return branches
 
     async def plan(self, files: Files, edits: Files, *options: str) -> Run:
@@ -139,7 +139,7 @@ class Shop:
         return await self._plan("--base", "main", "--head", "HEAD", *options)
 
     async def plan_pull_request(self, branches: Branches, *options: str) -> Run:
-        github, event = make_github(branches.head), self.folder / "event.json"
+        github, event = make_github(branches.head), self.directory / "event.json"
         write_event(event, branches.head)
         async with serve_github(github) as address:
             with self.monkeypatch.context() as patch:
@@ -160,11 +160,11 @@ class Shop:
 
 
 def make_shop(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    directory: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Shop:
     """Return a shop with its own cache, outside of any CI system."""
-    monkeypatch.setenv("FORETELL_DATA_DIR", str(folder / "data"))
-    monkeypatch.setenv("FORETELL_CACHE_DIR", str(folder / "cache"))
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(directory / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(directory / "cache"))
     for name in ("GITHUB_ACTIONS", "GITEA_ACTIONS", "GITLAB_CI"):
         monkeypatch.delenv(name, raising=False)
-    return Shop(folder, monkeypatch, capsys)
+    return Shop(directory, monkeypatch, capsys)

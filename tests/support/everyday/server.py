@@ -79,12 +79,12 @@ async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServe
     for name in ("helm", "kustomize", "helmfile", "opa"):
         if path := os.environ.get(f"FORETELL_{name.upper()}"):
             tools[name] = Path(path)
-    with serve_git(shop.folder) as address, shop.monkeypatch.context() as patch:
+    with serve_git(shop.directory) as address, shop.monkeypatch.context() as patch:
         url = address.replace("//", f"//robot:{PASSWORD}@")
         patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
         # No further push will come.
         patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
-        async with run_server(database, shop.folder / "server", "acme/shop", **tools) as live:
+        async with run_server(database, shop.directory / "server", "acme/shop", **tools) as live:
             yield RepositoryServer(live)
     assert_absent(PASSWORD, dump_database(database) + "".join(shop.capsys.readouterr()))
 

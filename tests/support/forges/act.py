@@ -1,6 +1,6 @@
 """Run workflows of GitHub Actions with act (https://github.com/nektos/act), without Docker.
 
-`action.yml` runs unchanged. The actions that it uses would need the network, so the folder
+`action.yml` runs unchanged. The actions that it uses would need the network, so the directory
 `stand_ins` replaces them. act ignores an event's filters, `permissions` and `environment`.
 """
 
@@ -42,8 +42,8 @@ class Runner:
 
     def __init__(self, act: Path, home: Path) -> None:
         self.home, self.caches = home, home / "caches"
-        self._act, self._job_folder = act, home / "job"
-        self.summary = self._job_folder / "summary"
+        self._act, self._job_directory = act, home / "job"
+        self.summary = self._job_directory / "summary"
         self._variables = {"PATH": os.environ["PATH"], "TEST_ENVIRONMENT": sys.prefix}
         shutil.copytree(STAND_INS, home / "stand_ins", dirs_exist_ok=True)
         self.caches.mkdir(exist_ok=True)
@@ -57,20 +57,25 @@ class Runner:
         The result has the exit code of the step that failed. Its `stdout` is the output of all
         steps, in which the runner has masked nothing. Its `stderr` is act's own log.
         """
-        folder = self._job_folder
-        if folder.exists():
-            shutil.rmtree(folder)
-        (folder / "temp").mkdir(parents=True)
-        (folder / "log").touch()
-        (folder / "workflow.yml").write_text(workflow)
-        env = {**self._variables, "HOME": str(self.home), "JOB_FOLDER": str(folder), **variables}
+        directory = self._job_directory
+        if directory.exists():
+            shutil.rmtree(directory)
+        (directory / "temp").mkdir(parents=True)
+        (directory / "log").touch()
+        (directory / "workflow.yml").write_text(workflow)
+        env = {
+            **self._variables,
+            "HOME": str(self.home),
+            "JOB_DIRECTORY": str(directory),
+            **variables,
+        }
         env["PATH"] = f"{self.home}/stand_ins/shell:{env['PATH']}"
         env["SHA_REF"] = env.get("GITHUB_SHA", "")  # act's name for it
-        (folder / "variables.yml").write_text(json.dumps(env))
+        (directory / "variables.yml").write_text(json.dumps(env))
         command = [
             *("env", "--ignore-environment", f"HOME={self.home}", "ACT_DISABLE_VERSION_CHECK=1"),
             *(str(self._act), env["GITHUB_EVENT_NAME"], f"--eventpath={env['GITHUB_EVENT_PATH']}"),
-            *(f"--directory={folder}", "--workflows=workflow.yml", "--env-file=variables.yml"),
+            *(f"--directory={directory}", "--workflows=workflow.yml", "--env-file=variables.yml"),
             *("--platform=ubuntu-latest=-self-hosted", "--no-skip-checkout", "--no-cache-server"),
             f"--secret=GITHUB_TOKEN={token}",
             *self._list_repository_options(workflow),
@@ -78,24 +83,26 @@ class Runner:
         process = self._run(command)
         exit_code = 0
         if process.returncode:
-            assert (folder / "exit-code").exists(), f"act failed outside a step:\n{process.stdout}"
-            exit_code = int((folder / "exit-code").read_text())
-        output = (folder / "log").read_text()
+            assert (directory / "exit-code").exists(), (
+                f"act failed outside a step:\n{process.stdout}"
+            )
+            exit_code = int((directory / "exit-code").read_text())
+        output = (directory / "log").read_text()
         return subprocess.CompletedProcess("act", exit_code, output, process.stdout)
 
     def _list_repository_options(self, workflow: str) -> list[str]:
-        """Return the options that make act read each action from a folder."""
+        """Return the options that make act read each action from a directory."""
         text = workflow + (ROOT / "action.yml").read_text()
-        folders = {}
+        directories = {}
         for repository, ref in re.findall(r"uses: ([\w-]+/[\w-]+)\S*@(\w+)", text):
-            folders[f"{repository}@{ref}"] = self.home / "stand_ins" / repository
-        folders[ACTION_NAME] = self.home / "action"
-        return [f"--local-repository={name}={folder}" for name, folder in folders.items()]
+            directories[f"{repository}@{ref}"] = self.home / "stand_ins" / repository
+        directories[ACTION_NAME] = self.home / "action"
+        return [f"--local-repository={name}={directory}" for name, directory in directories.items()]
 
     def _copy_into_action(self, *paths: str) -> None:
-        folder = self.home / "action"
-        folder.mkdir(exist_ok=True)
-        subprocess.run(["cp", "--recursive", "--parents", *paths, folder], cwd=ROOT, check=True)
+        directory = self.home / "action"
+        directory.mkdir(exist_ok=True)
+        subprocess.run(["cp", "--recursive", "--parents", *paths, directory], cwd=ROOT, check=True)
 
     def _run(self, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -115,9 +122,9 @@ class DebianRunner(Runner):
     `home` has the same path inside and outside of that system.
     """
 
-    def __init__(self, act: Path, folder: Path, debian_root: Path) -> None:
-        super().__init__(Path("/usr/local/bin/act"), folder / "home")
-        self._root = folder / "system"
+    def __init__(self, act: Path, directory: Path, debian_root: Path) -> None:
+        super().__init__(Path("/usr/local/bin/act"), directory / "home")
+        self._root = directory / "system"
         self._variables = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
         self._copy_into_action("pyproject.toml", "requirements.lock", "README.md", "LICENSE", "src")
         subprocess.run(["cp", "-a", debian_root, self._root], check=True)

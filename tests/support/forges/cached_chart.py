@@ -12,7 +12,7 @@ MAIN, PULL = "refs/heads/main", "refs/pull/7/merge"
 
 
 def publish_chart(server: Server, name: str) -> dict[str, str]:
-    """Serve a chart `part`, and return the files of a chart in the folder `name` that needs it."""
+    """Serve a chart `part`, and return the files of a chart at `name` that needs it."""
     package, text = io.BytesIO(), f"{{apiVersion: v2, name: part, version: 1.0.0}} # {name}"
     with tarfile.open(fileobj=package, mode="w:gz") as archive:
         member = tarfile.TarInfo("part/Chart.yaml")

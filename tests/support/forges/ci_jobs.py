@@ -22,8 +22,8 @@ class Branches(GitRepository):
     The merge of both branches is checked out.
     """
 
-    def __init__(self, folder: Path, files: Files, changes: Files, upstream: Files) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path, files: Files, changes: Files, upstream: Files) -> None:
+        super().__init__(directory)
         self.merge_base = self.commit(files)
         self.main = self.commit(upstream)
         self.git("update-ref", "refs/remotes/origin/main", self.main)

@@ -1,6 +1,6 @@
 """A real Gitea on SQLite, with repositories, pull requests and jobs of Gitea Actions.
 
-    repository = gitea.create_repository(folder, {"foretell.yaml": …})
+    repository = gitea.create_repository(directory, {"foretell.yaml": …})
     pull = repository.open_pull_request({"web.yaml": …})
     job = repository.take_job()
     job.run_action()
@@ -49,14 +49,14 @@ ROOT_URL = http://127.0.0.1:{port}/
 DISABLE_SSH = true
 [database]
 DB_TYPE = sqlite3
-PATH = {folder}/gitea.db
+PATH = {directory}/gitea.db
 SQLITE_JOURNAL_MODE = WAL
 SQLITE_TIMEOUT = 60000
 [security]
 INSTALL_LOCK = true
 PASSWORD_HASH_ALGO = pbkdf2_v1
 [oauth2]
-JWT_SIGNING_PRIVATE_KEY_FILE = {folder}/key.pem
+JWT_SIGNING_PRIVATE_KEY_FILE = {directory}/key.pem
 [indexer]
 ISSUE_INDEXER_TYPE = db
 [queue]
@@ -103,11 +103,11 @@ class Gitea:
         return self._http.post(path, headers=headers, json=body).raise_for_status().json()
 
     def create_repository(
-        self, folder: Path, files: Files, organization: str | None = None
+        self, directory: Path, files: Files, organization: str | None = None
     ) -> "GiteaRepository":
         """Create a public repository with `files` and the documented workflow on `main`.
 
-        The working copy and the jobs' files are kept in `folder`.
+        The working copy and the jobs' files are kept in `directory`.
         """
         name = f"shop-{next(self._repository_numbers)}"
         self.call(
@@ -116,7 +116,7 @@ class Gitea:
             name=name,
             default_branch="main",
         )
-        repository = GiteaRepository(self, f"{organization or OWNER}/{name}", folder)
+        repository = GiteaRepository(self, f"{organization or OWNER}/{name}", directory)
         workflow = read_documented_workflow("Gitea and Forgejo")
         repository.push("main", {".gitea/workflows/plan.yml": workflow, **files})
         return repository
@@ -125,9 +125,9 @@ class Gitea:
 class GiteaRepository:
     """A repository with a working copy and a runner of its own. `name` is `OWNER/NAME`."""
 
-    def __init__(self, gitea: Gitea, name: str, folder: Path) -> None:
+    def __init__(self, gitea: Gitea, name: str, directory: Path) -> None:
         self.gitea, self.name, self.path = gitea, name, f"repos/{name}"
-        self._folder, self._copy = folder, folder / "copy"
+        self._directory, self._copy = directory, directory / "copy"
         self._copy.mkdir(parents=True)
         _run_git(self._copy, "init", "--initial-branch=main")
         server = gitea.url.replace("://", f"://{OWNER}:{PASSWORD}@")
@@ -196,7 +196,7 @@ class GiteaRepository:
 
         self.gitea.processes.wait_until("gitea", fetch_task)
         task = response["task"]
-        return GiteaJob(task["context"], self._folder / f"job-{task['id']}", self.gitea.act)
+        return GiteaJob(task["context"], self._directory / f"job-{task['id']}", self.gitea.act)
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,22 +248,22 @@ class GiteaPullRequest:
 class GiteaJob:
     """A job. `context` is the workflow's context `github`, as Gitea sent it."""
 
-    def __init__(self, context: Mapping[str, Any], folder: Path, act: Path) -> None:
+    def __init__(self, context: Mapping[str, Any], directory: Path, act: Path) -> None:
         self.context = context
         self._act = act
-        self._folder, self.checkout = folder, folder / "checkout"
+        self._directory, self.checkout = directory, directory / "checkout"
         self.checkout.mkdir(parents=True)
-        (folder / "event.json").write_text(json.dumps(context["event"]))
+        (directory / "event.json").write_text(json.dumps(context["event"]))
         self.variables = {f"GITHUB_{key.upper()}": context[key] for key in _VARIABLES} | {
             "FORETELL_VALIDATE_OBJECTS": "false",  # each job would download an API server
             "GITEA_ACTIONS": "true",
             "GITHUB_ACTIONS": "true",
-            "GITHUB_EVENT_PATH": str(folder / "event.json"),
-            "GITHUB_OUTPUT": str(folder / "output"),
+            "GITHUB_EVENT_PATH": str(directory / "event.json"),
+            "GITHUB_OUTPUT": str(directory / "output"),
             "GITHUB_SERVER_URL": "http://address-of-the-runner.invalid",
-            "HOME": str(folder),
+            "HOME": str(directory),
             "PATH": os.environ["PATH"],
-            "RUNNER_TEMP": str(folder),
+            "RUNNER_TEMP": str(directory),
         }
 
     def check_out(self, depth: str, ref: str = "") -> None:
@@ -283,7 +283,7 @@ class GiteaJob:
         action = {"uses": ACTION_NAME, "with": inputs}
         workflow = make_workflow(self.variables["GITHUB_EVENT_NAME"], [copy_checkout, action])
         source = {"GITHUB_SHA": self.context["sha"], "ORIGIN_URL": self.context["repositoryUrl"]}
-        runner = Runner(self._act, self._folder)
+        runner = Runner(self._act, self._directory)
         return runner.run_workflow(workflow, source | self.variables, self.context["token"])
 
 
@@ -292,28 +292,28 @@ def wait_for_next_second() -> None:
     time.sleep(1 - time.time() % 1)
 
 
-def _run_git(folder: Path, *arguments: str) -> str:
+def _run_git(directory: Path, *arguments: str) -> str:
     author = ("-c", f"user.name={OWNER}", "-c", f"user.email={OWNER}@example.com")
-    process = subprocess.run(["git", *author, *arguments], cwd=folder, capture_output=True)
+    process = subprocess.run(["git", *author, *arguments], cwd=directory, capture_output=True)
     assert process.returncode == 0, process.stderr.decode()
     return process.stdout.decode().strip()
 
 
 @contextmanager
 def start_gitea(tool: Path, act: Path) -> Iterator[Gitea]:
-    """Start a server on a free port, with its files in a temporary folder."""
+    """Start a server on a free port, with its files in a temporary directory."""
     (port,) = find_free_ports(1)
-    with tempfile.TemporaryDirectory(prefix="foretell-gitea-") as folder:
-        config = Path(folder, "app.ini")
-        config.write_text(_CONFIG.format(folder=folder, port=port))
+    with tempfile.TemporaryDirectory(prefix="foretell-gitea-") as directory:
+        config = Path(directory, "app.ini")
+        config.write_text(_CONFIG.format(directory=directory, port=port))
         # Gitea would take seconds to generate a key of 4,096 bits.
         key = rsa.generate_private_key(65537, 2048)
         pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        Path(folder, "key.pem").write_bytes(pem)
-        processes = Processes(Path(folder))
-        command = [str(tool), "web", "--work-path", folder, "--config", str(config)]
+        Path(directory, "key.pem").write_bytes(pem)
+        processes = Processes(Path(directory))
+        command = [str(tool), "web", "--work-path", directory, "--config", str(config)]
         try:
-            processes.start("gitea", command, {"HOME": folder, "PATH": os.environ["PATH"]})
+            processes.start("gitea", command, {"HOME": directory, "PATH": os.environ["PATH"]})
             processes.wait_until("gitea", lambda: is_listening(port))
             with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=TIMEOUT) as http:
                 yield Gitea(http, processes, act)

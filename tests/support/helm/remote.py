@@ -61,11 +61,11 @@ class FakeRemote:
 
 
 def pack_chart(tmp_path: Path, template: str) -> Path:
-    folder = tmp_path / "web"
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.2.3\n")
-    (folder / "values.yaml").write_text("a: packed\n")
-    (folder / "templates" / "c.yaml").write_text(template)
+    directory = tmp_path / "web"
+    (directory / "templates").mkdir(parents=True)
+    (directory / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.2.3\n")
+    (directory / "values.yaml").write_text("a: packed\n")
+    (directory / "templates" / "c.yaml").write_text(template)
     path = tmp_path / "web-1.2.3.tgz"
     subprocess.run(["tar", "czf", str(path), "-C", str(tmp_path), "web"], check=True)
     return path

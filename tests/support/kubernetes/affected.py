@@ -32,7 +32,7 @@ async def open_counting_planner(
 
 def count_runs(planner: Planner) -> dict[str, int]:
     """Return how often each command of helm and kustomize ran, such as `template` and `build`."""
-    commands = (planner.folder / "started").read_text().split()
+    commands = (planner.directory / "started").read_text().split()
     return Counter(command for command in commands if command != "version")
 
 

@@ -90,12 +90,12 @@ def _make_reference(kind: str, name: str) -> dict[str, Any]:
 
 
 def start_kubernetes(
-    find: FindTool, processes: Processes, folder: Path, **variables: str
+    find: FindTool, processes: Processes, directory: Path, **variables: str
 ) -> Kubernetes:
     """Start etcd, and kube-apiserver with the environment `variables`. Wait until it's ready."""
     (port,), token = find_free_ports(1), secrets.token_urlsafe(16)
     processes.start("etcd", make_etcd_command(find("etcd")), GO_ENVIRONMENT)
-    command = prepare_api_server(find("kube-apiserver"), folder, port, "alice", token)
+    command = prepare_api_server(find("kube-apiserver"), directory, port, "alice", token)
     options = (
         "--service-cluster-ip-range=10.0.0.0/24",
         "--authorization-mode=RBAC",
@@ -107,7 +107,7 @@ def start_kubernetes(
     )
     processes.start("kube-apiserver", [*command, *options], GO_ENVIRONMENT | variables)
     address = f"https://127.0.0.1:{port}"
-    kubeconfig = folder / "kubeconfig"
+    kubeconfig = directory / "kubeconfig"
     kubeconfig.write_text(json.dumps(_make_kubeconfig(address, token)))
     # The API server generates a self-signed certificate at startup.
     http = httpx.Client(

@@ -48,12 +48,12 @@ _COMMON: Tree = {
 
 
 def make_fleet(random: Random) -> Tree:
-    """Return a repository whose folder `cluster` deploys some apps with Flux or Argo CD."""
+    """Return a repository whose directory `cluster` deploys some apps with Flux or Argo CD."""
     make = random.choice([_make_flux_fleet, _make_argo_fleet])
     return _CHARTS | _COMMON | make(random)
 
 
-def _make_folder(random: Random, app: str, objects: str = "") -> Tree:
+def _make_directory(random: Random, app: str, objects: str = "") -> Tree:
     """Return `apps/APP` with plain manifests or a kustomization."""
     files: Tree = {
         f"apps/{app}/main.yaml": manifest("ConfigMap", app, data={"a": "value-9", "b": "${SIZE}"}),
@@ -95,7 +95,7 @@ def _make_flux_fleet(random: Random) -> Tree:
             ]
         )
         release = manifest("HelmRelease", app, chart=chart, **values)
-        files |= _make_folder(random, app, release if random.random() < 0.6 else "")
+        files |= _make_directory(random, app, release if random.random() < 0.6 else "")
         files[f"cluster/{app}.yaml"] = manifest("Kustomization", app, **spec)
     return files
 
@@ -131,9 +131,9 @@ def _make_argo_fleet(random: Random) -> Tree:
                 },
             ]
         )
-        folder = random.choice(["cluster", "charts/parent/templates"])
-        files |= _make_folder(random, app)
-        files[f"{folder}/{app}.yaml"] = manifest(
+        directory = random.choice(["cluster", "charts/parent/templates"])
+        files |= _make_directory(random, app)
+        files[f"{directory}/{app}.yaml"] = manifest(
             "Application", app, source={"repoURL": URL, **source}, destination=destination
         )
     return files
@@ -151,7 +151,7 @@ def _pick_file(random: Random, files: Tree, pattern: str = "") -> str:
     return random.choice(sorted(names or files))
 
 
-def _pick_folder(random: Random, files: Tree) -> str:
+def _pick_directory(random: Random, files: Tree) -> str:
     return _pick_file(random, files, "^[^\n]*/").rpartition("/")[0]
 
 
@@ -176,7 +176,7 @@ def _add_file(random: Random, files: Tree) -> None:
             ("new/new.yaml", manifest("Service", "new")),
         ]
     )
-    files[f"{_pick_folder(random, files)}/{name}"] = text
+    files[f"{_pick_directory(random, files)}/{name}"] = text
 
 
 def _add_generated_app(random: Random, files: Tree) -> None:
@@ -187,16 +187,16 @@ def _remove_file(random: Random, files: Tree) -> None:
     del files[_pick_file(random, files)]
 
 
-def _remove_folder(random: Random, files: Tree) -> None:
-    folder = _pick_folder(random, files)
-    for name in [name for name in files if name.startswith(f"{folder}/")]:
+def _remove_directory(random: Random, files: Tree) -> None:
+    directory = _pick_directory(random, files)
+    for name in [name for name in files if name.startswith(f"{directory}/")]:
         del files[name]
 
 
 def _copy_file(random: Random, files: Tree) -> str:
     name = _pick_file(random, files, "\n---\n")
-    folder = random.choice(["cluster", "vars", *(f"apps/{app}" for app in _APPS)])
-    files[f"{folder}/copy-{random.randrange(100)}.yaml"] = files[name]
+    directory = random.choice(["cluster", "vars", *(f"apps/{app}" for app in _APPS)])
+    files[f"{directory}/copy-{random.randrange(100)}.yaml"] = files[name]
     return name
 
 
@@ -204,7 +204,7 @@ def _move_file(random: Random, files: Tree) -> None:
     del files[_copy_file(random, files)]
 
 
-def _rename_folder(random: Random, files: Tree) -> None:
+def _rename_directory(random: Random, files: Tree) -> None:
     old = random.choice(["common", "charts/web", "generated/eel", f"apps/{random.choice(_APPS)}"])
     new, updates_references = f"{old}2", random.random() < 0.7
     for name, text in list(files.items()):
@@ -226,8 +226,8 @@ _MUTATIONS: Sequence[Callable[[Random, Tree], object]] = (
     *[_add_file, _remove_file, _copy_file] * 2,
     _edit_path,
     _add_generated_app,
-    _remove_folder,
+    _remove_directory,
     _move_file,
-    _rename_folder,
+    _rename_directory,
     _replace_with_link,
 )

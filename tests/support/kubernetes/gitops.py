@@ -110,7 +110,7 @@ class Planner:
     """Plans with the permissions of a server."""
 
     tools: AgentTools
-    folder: Path
+    directory: Path
 
     def make_context(
         self,
@@ -123,7 +123,7 @@ class Planner:
     ) -> DispatchContext:
         sides = []
         for content in (files, {**files, **edits}):
-            root = mkdtemp(dir=self.folder)
+            root = mkdtemp(dir=self.directory)
             write_files(Path(root), content)
             sides.append(replace(make_side(config, checkout=Checkout(root, "")), guesses=guesses))
         context = make_context("manifests", current=sides[0], proposed=sides[1])

@@ -115,11 +115,11 @@ class Namespace:
         (root / "captf/module/main.tf").write_text(module)
         secrets = {volume["name"]: volume.get("secret") for volume in pod["volumes"]}
         for mount in pod["containers"][0]["volumeMounts"]:
-            folder, source = root / mount["mountPath"][1:], secrets[mount["name"]]
-            folder.mkdir(parents=True)
+            directory, source = root / mount["mountPath"][1:], secrets[mount["name"]]
+            directory.mkdir(parents=True)
             secret = source and self.get("Secret", source["secretName"])
             for name, content in decode_secret_data(secret).items():
-                (folder / name).write_bytes(content)
+                (directory / name).write_bytes(content)
 
     def get_pod(self, job: Object) -> Object:
         """Wait until the Job controller has created a Job's pod, and return it."""
@@ -191,12 +191,12 @@ class Cluster:
     """An API server with the operator's chart, installed as the docs say. alice is its admin."""
 
     def __init__(
-        self, api: Kubernetes, processes: Processes, folder: Path, find: FindTool, port: int
+        self, api: Kubernetes, processes: Processes, directory: Path, find: FindTool, port: int
     ) -> None:
-        self.api, self.processes, self.folder, self.port = api, processes, folder, port
+        self.api, self.processes, self.directory, self.port = api, processes, directory, port
         [self.metrics_port] = find_free_ports(1)
-        folders = [BIN, find("kubectl").parent, find("helm4").parent, os.defpath]
-        self.path = os.pathsep.join(map(str, folders))
+        directories = [BIN, find("kubectl").parent, find("helm4").parent, os.defpath]
+        self.path = os.pathsep.join(map(str, directories))
         self.tofu, self._controller_manager = find("tofu"), find("kube-controller-manager")
         self.kubeconfig = self._write_kubeconfig("alice", api.http.headers["Authorization"][7:])
         for kind in ("Cluster", "MachinePool"):
@@ -213,7 +213,11 @@ class Cluster:
         """Run a command as alice, and return its output and errors."""
         completed = subprocess.run(
             ["bash", "-c", f"exec 2>&1; {command}"],
-            env={"PATH": self.path, "KUBECONFIG": str(self.kubeconfig), "HOME": str(self.folder)},
+            env={
+                "PATH": self.path,
+                "KUBECONFIG": str(self.kubeconfig),
+                "HOME": str(self.directory),
+            },
             cwd=ROOT,
             input=stdin,
             capture_output=True,
@@ -263,7 +267,7 @@ class Cluster:
         [container] = pod["spec"]["containers"]
         kubeconfig = self.log_in(SYSTEM, pod["spec"]["serviceAccountName"])
         environment = {variable["name"]: variable["value"] for variable in container["env"]}
-        environment |= {"KUBECONFIG": str(kubeconfig), "HOME": str(self.folder)}
+        environment |= {"KUBECONFIG": str(kubeconfig), "HOME": str(self.directory)}
         ports = ["--host=127.0.0.1", f"--port={self.port}", f"--metrics-port={self.metrics_port}"]
         command = [str(BIN / "foretell"), *container["args"], *ports]
         self.processes.start("operator", command, environment)
@@ -284,17 +288,19 @@ class Cluster:
         """Run a Job's command, write its pod's status, and return the runner's result."""
         pod = namespace.get_pod(job)["spec"]
         kubeconfig = self.log_in(namespace.name, pod["serviceAccountName"])
-        with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-            root = Path(folder)
+        with tempfile.TemporaryDirectory(dir=self.directory) as directory:
+            root = Path(directory)
             namespace.write_pod_files(pod, module, root)
             (root / "captf/runtime").symlink_to(runtime)
-            code = run_container(pod["containers"][0], root, kubeconfig, self.folder / "jobs.log")
+            code = run_container(
+                pod["containers"][0], root, kubeconfig, self.directory / "jobs.log"
+            )
             message = (root / "result").read_text()
         namespace.end_pod(job, code, message)
         return json.loads(message)
 
     def _write_kubeconfig(self, name: str, token: str) -> Path:
-        authority = str(self.folder / CERTIFICATE_FILE)
+        authority = str(self.directory / CERTIFICATE_FILE)
         server = {"server": self.api.address, "certificate-authority": authority}
         config = {
             "clusters": [{"name": "test", "cluster": server}],
@@ -302,7 +308,7 @@ class Cluster:
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": name}}],
             "current-context": "test",
         }
-        path = self.folder / f"{name}.kubeconfig"
+        path = self.directory / f"{name}.kubeconfig"
         path.write_text(json.dumps(config))
         return path
 
@@ -352,16 +358,18 @@ def start_cluster(find_tool: FindTool = find, *, has_operator: bool = False) -> 
     [port] = find_free_ports(1)
     handler = type("Proxy", (_ServiceProxy,), {"webhook_port": port})
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="foretell-operator-")))
+        directory = Path(
+            stack.enter_context(tempfile.TemporaryDirectory(prefix="foretell-operator-"))
+        )
         proxy = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler))
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         stack.callback(proxy.shutdown)
-        processes = Processes(folder)
+        processes = Processes(directory)
         stack.callback(processes.kill)
         proxy_url = f"http://127.0.0.1:{proxy.server_address[1]}"
-        api = start_kubernetes(find_tool, processes, folder, HTTPS_PROXY=proxy_url)
+        api = start_kubernetes(find_tool, processes, directory, HTTPS_PROXY=proxy_url)
         stack.callback(api.http.close)
-        cluster = Cluster(api, processes, folder, find_tool, port)
+        cluster = Cluster(api, processes, directory, find_tool, port)
         if has_operator:
             cluster.start_operator()
         else:

@@ -1,4 +1,4 @@
-"""Run the container of a Job as a local process, in a folder that has the pod's files."""
+"""Run the container of a Job as a local process, in a directory that has the pod's files."""
 
 import multiprocessing
 import os

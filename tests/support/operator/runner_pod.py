@@ -1,4 +1,4 @@
-"""The folders of a Job's pod, in which tests run `foretell runner`."""
+"""The directories of a Job's pod, in which tests run `foretell runner`."""
 
 import base64
 import json
@@ -24,18 +24,18 @@ def assert_no_secret(text: str) -> None:
 class FakePod:
     """A module, a root module that calls it, and a state that outlives each run."""
 
-    def __init__(self, folder: Path, tool: Path, capture: pytest.CaptureFixture[str]) -> None:
-        self.folder, self.tool, self._capture = folder, tool, capture
-        self.state, self.log = folder / "state", ""
+    def __init__(self, directory: Path, tool: Path, capture: pytest.CaptureFixture[str]) -> None:
+        self.directory, self.tool, self._capture = directory, tool, capture
+        self.state, self.log = directory / "state", ""
         for name in ("module", "config"):
-            (folder / name).mkdir()
-        (folder / "plan-key-file").write_bytes(KEY)
+            (directory / name).mkdir()
+        (directory / "plan-key-file").write_bytes(KEY)
         self.write_module("")
         self.write_root()
         self.write_inputs()
 
     def write_module(self, text: str) -> None:
-        (self.folder / "module/main.tf").write_text(
+        (self.directory / "module/main.tf").write_text(
             f"variable word {{}}\nvariable size {{}}\n{text}"
         )
 
@@ -46,21 +46,21 @@ class FakePod:
             "variable": {"word": {"sensitive": True}, "size": {}},
             "module": {"role": role},
         }
-        (self.folder / "config/main.tf.json").write_text(json.dumps(root | blocks))
+        (self.directory / "config/main.tf.json").write_text(json.dumps(root | blocks))
 
     def write_inputs(self, **inputs: Any) -> None:
         values = {"word": SECRET, "size": VALUE} | inputs
-        (self.folder / "config/terraform.tfvars.json").write_text(json.dumps(values))
+        (self.directory / "config/terraform.tfvars.json").write_text(json.dumps(values))
 
     def run(self, op: str, *flags: str) -> RunResult:
         """Run the command. Check its exit code, and search all its outputs for values."""
-        shutil.rmtree(self.folder / "workdir", ignore_errors=True)
+        shutil.rmtree(self.directory / "workdir", ignore_errors=True)
         names = "module", "config", "providers", "workdir", "plan-key-file", "result"
-        paths = [f"--{name}={self.folder / name}" for name in names]
+        paths = [f"--{name}={self.directory / name}" for name in names]
         code = run(["runner", f"--op={op}", f"--bin={self.tool}", *paths, *flags])
         self.log = "".join(self._capture.readouterr())
-        message = (self.folder / "result").read_text()
-        files = [file for file in self.folder.glob("workdir/**/*") if file.is_file()]
+        message = (self.directory / "result").read_text()
+        files = [file for file in self.directory.glob("workdir/**/*") if file.is_file()]
         assert not [file for file in files if file.suffix == ".tfplan"]
         inputs_and_state = "terraform.tfvars.json", "errored.tfstate"
         texts = [file.read_text() for file in files if file.name not in inputs_and_state]

@@ -83,11 +83,11 @@ class InstallationHarness:
 
 @asynccontextmanager
 async def run_installation(
-    database: str, folder: Path, github: str, **more_settings: Any
+    database: str, directory: Path, github: str, **more_settings: Any
 ) -> AsyncIterator[tuple[Backend, httpx.AsyncClient]]:
     settings = make_settings_model()(
         database_url=SecretStr(database),
-        data_dir=folder,
+        data_dir=directory,
         port=0,
         github_app_id="77",
         github_private_key=SecretStr(app_key()),

@@ -1,4 +1,4 @@
-"""Run the installed command: child processes, a data folder and HTTP."""
+"""Run the installed command: child processes, a data directory and HTTP."""
 
 import os
 import re
@@ -52,9 +52,9 @@ class Server:
 
 @dataclass
 class Installation:
-    """A data folder, and the servers that a test started on it."""
+    """A data directory, and the servers that a test started on it."""
 
-    data_folder: Path
+    data_directory: Path
     env: dict[str, str] = field(default_factory=dict)
     servers: list[Server] = field(default_factory=list)
     token: str = ""
@@ -72,7 +72,7 @@ class Installation:
         return worker
 
     def _start_service(self, *arguments: str, **settings: str) -> Server:
-        log = self.data_folder / f"{arguments[0]}-{len(self.servers)}.log"
+        log = self.data_directory / f"{arguments[0]}-{len(self.servers)}.log"
         with log.open("w") as errors:
             process = subprocess.Popen(
                 [FORETELL, *arguments],
@@ -126,7 +126,7 @@ class Installation:
             name: os.environ[name] for name in ("PATH", "HOME", "TMPDIR") if name in os.environ
         }
         defaults = {
-            "FORETELL_DATA_DIR": str(self.data_folder),
+            "FORETELL_DATA_DIR": str(self.data_directory),
             "FORETELL_LOG_FORMAT": "json",
             "FORETELL_VALIDATE_OBJECTS": "false",
         }
@@ -134,10 +134,12 @@ class Installation:
 
     def read_postmaster_pid(self) -> int:
         """Return the process id of the database server."""
-        return int((self.data_folder / "postgres/data/postmaster.pid").read_text().split("\n")[0])
+        return int(
+            (self.data_directory / "postgres/data/postmaster.pid").read_text().split("\n")[0]
+        )
 
     def dsn(self) -> str:
-        return f"postgresql://{ROLE}@/{DATABASE}?host={self.data_folder / 'postgres/data'}"
+        return f"postgresql://{ROLE}@/{DATABASE}?host={self.data_directory / 'postgres/data'}"
 
     def close(self) -> None:
         for server in self.servers:
@@ -149,10 +151,12 @@ class Installation:
 
 @contextmanager
 def open_installation() -> Iterator[Installation]:
-    """Create an empty data folder. All its servers are stopped at the end of the block."""
-    # Don't use pytest's temporary folder: the database's account can't access it.
-    with tempfile.TemporaryDirectory(prefix="foretell-e2e-", ignore_cleanup_errors=True) as folder:
-        installation = Installation(Path(folder))
+    """Create an empty data directory. All its servers are stopped at the end of the block."""
+    # Don't use pytest's temporary directory: the database's account can't access it.
+    with tempfile.TemporaryDirectory(
+        prefix="foretell-e2e-", ignore_cleanup_errors=True
+    ) as directory:
+        installation = Installation(Path(directory))
         try:
             yield installation
         finally:

@@ -89,20 +89,20 @@ class LiveServer:
 
 @asynccontextmanager
 async def run_server(
-    database: str, folder: Path, repository: str = "acme/shop", **settings: Any
+    database: str, directory: Path, repository: str = "acme/shop", **settings: Any
 ) -> AsyncIterator[LiveServer]:
     """Run a server whose GitHub App is installed for `repository`."""
     github = WatchedGithub()
     github.add_repository(repository)
     github.add_app(77, "foretell", app_key(), owners=[repository.partition("/")[0]])
     defaults = {
-        "cache_dir": folder / "cache",
+        "cache_dir": directory / "cache",
         "private_hosts": ("127.0.0.1",),
         "validate_objects": False,
     }
     async with (
         serve_github(github) as address,
-        run_installation(database, folder, address, **defaults | settings) as (backend, client),
+        run_installation(database, directory, address, **defaults | settings) as (backend, client),
     ):
         token, _ = await create_token(
             backend.store, backend.clock, Grant("admin", Role.ADMIN, None)

@@ -17,14 +17,14 @@ def _choose_account() -> str | None:
 
 
 class PostgresServer:
-    """A server in its own folder, on a free port, with a password."""
+    """A server in its own directory, on a free port, with a password."""
 
-    def __init__(self, bin_folder: Path, folder: Path) -> None:
-        self._bin = bin_folder
-        self._data = folder / "data"
-        self._log = folder / "log"
-        self._password_file = folder / "password"
-        self._folder = folder
+    def __init__(self, bin_directory: Path, directory: Path) -> None:
+        self._bin = bin_directory
+        self._data = directory / "data"
+        self._log = directory / "log"
+        self._password_file = directory / "password"
+        self._directory = directory
         self._user = _choose_account()
         self._password = secrets.token_urlsafe(16)
 
@@ -34,7 +34,7 @@ class PostgresServer:
         with self._log.open("ab") as log:
             completed = subprocess.run(
                 command,
-                cwd=self._folder,
+                cwd=self._directory,
                 env={"PATH": os.defpath, "LC_ALL": "C.UTF-8"},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -53,7 +53,7 @@ class PostgresServer:
         self._password_file.chmod(0o600)
         self._log.touch()
         if self._user:
-            for path in (self._folder, self._password_file, self._log):
+            for path in (self._directory, self._password_file, self._log):
                 shutil.chown(path, self._user)
         auth_options = [
             "--auth=scram-sha-256",

@@ -125,7 +125,7 @@ class TerraformCloudHarness:
         return replace(context, invocation_id=InvocationId(id))
 
 
-def make_repository(folder: Path) -> str:
+def make_repository(directory: Path) -> str:
     """Create a commit with two root modules, and with files that must not be uploaded."""
     files = {
         "main.tf": 'variable "image_tag" {}\n',
@@ -136,27 +136,27 @@ def make_repository(folder: Path) -> str:
         ".terraformignore": "docs/\n",
     }
     for name, content in files.items():
-        path = folder / name
+        path = directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(content)
-    run_git(folder, "init", "--quiet", "--initial-branch=main")
-    return commit(folder)
+    run_git(directory, "init", "--quiet", "--initial-branch=main")
+    return commit(directory)
 
 
-def commit(folder: Path) -> str:
-    run_git(folder, "add", "--all", "--force")
-    return commit_files(folder)
+def commit(directory: Path) -> str:
+    run_git(directory, "add", "--all", "--force")
+    return commit_files(directory)
 
 
 @asynccontextmanager
 async def open_terraform_cloud(
-    folder: Path, script: Script | None = None, *, trusted: bool = True, **settings: Any
+    directory: Path, script: Script | None = None, *, trusted: bool = True, **settings: Any
 ) -> AsyncIterator[TerraformCloudHarness]:
-    """Create a repository in `folder`, and the stand-in with an agent.
+    """Create a repository in `directory`, and the stand-in with an agent.
 
     Without `trusted`, the agent has the permissions of a server.
     """
-    repository = folder / "repository"
+    repository = directory / "repository"
     repository.mkdir()
     sha = await asyncio.to_thread(make_repository, repository)
     clock = ManualClock()
@@ -168,7 +168,7 @@ async def open_terraform_cloud(
     }
     fake = FakeTerraformCloud(clock, tokens)
     fake.add("acme", "web-production", script or Script(plan=UPDATE_PLAN))
-    agent_settings = make_settings(cache_dir=folder / "cache", **settings)
+    agent_settings = make_settings(cache_dir=directory / "cache", **settings)
     async with agent_tools(agent_settings, trusted=trusted, environ=ENVIRON) as tools:
         rate_limiter = FakeRateLimiter()
         tools = replace(tools, clock=clock, rate_limiter=rate_limiter)

@@ -1,7 +1,7 @@
 """A stand-in for terraform that can fail in ways that the real tool can't be made to.
 
-A test copies it to a folder of its own. The file `fault` there names the fault, and `calls` records
-each call as a line of JSON.
+A test copies it to a directory of its own. The file `fault` there names the fault, and `calls`
+records each call as a line of JSON.
 """
 
 import json

@@ -8,10 +8,10 @@ KEY = "k" * 32
 FAKE = Path(__file__).with_name("fake_terraform.py")
 
 
-def write_fake(folder: Path) -> Path:
-    """Write the tool to a folder of its own."""
-    folder.mkdir()
-    path = folder / "terraform"
+def write_fake(directory: Path) -> Path:
+    """Write the tool to a directory of its own."""
+    directory.mkdir()
+    path = directory / "terraform"
     path.write_text(f"#!{sys.executable} -S\n{FAKE.read_text()}")
     path.chmod(0o755)
     return path

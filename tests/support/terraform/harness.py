@@ -22,16 +22,16 @@ class TerraformHarness:
     """`apply` applies a configuration, and `plan` plans the current one with the agent."""
 
     tool: Path
-    folder: Path
+    directory: Path
     tools: AgentTools
 
     @property
     def repository(self) -> Path:
-        return self.folder / "repository"
+        return self.directory / "repository"
 
     @property
     def state(self) -> Path:
-        return self.folder / "state" / "terraform.tfstate"
+        return self.directory / "state" / "terraform.tfstate"
 
     @property
     def config(self) -> dict[str, Any]:
@@ -58,19 +58,19 @@ class TerraformHarness:
         return subprocess.run(
             [str(self.tool), *arguments],
             cwd=cwd,
-            env={"PATH": "/usr/bin:/bin", "HOME": str(self.folder)},
+            env={"PATH": "/usr/bin:/bin", "HOME": str(self.directory)},
             stdin=subprocess.DEVNULL,
             capture_output=True,
         )
 
     def apply(self, text: str, *options: str) -> None:
-        """Apply a configuration with the tool in a separate folder."""
-        folder = self.folder / "applied"
-        folder.mkdir(exist_ok=True)
-        (folder / "main.tf").write_text(BACKEND + text)
+        """Apply a configuration with the tool in a separate directory."""
+        directory = self.directory / "applied"
+        directory.mkdir(exist_ok=True)
+        (directory / "main.tf").write_text(BACKEND + text)
         backend = (f"-backend-config={key}={v}" for key, v in self.config["backendConfig"].items())
-        assert self.run_tool("init", "-input=false", "-reconfigure", *backend, cwd=folder) == 0
-        assert self.run_tool("apply", "-input=false", "-auto-approve", *options, cwd=folder) == 0
+        assert self.run_tool("init", "-input=false", "-reconfigure", *backend, cwd=directory) == 0
+        assert self.run_tool("apply", "-input=false", "-auto-approve", *options, cwd=directory) == 0
 
     async def plan(self, text: str | None = None, **config: Any) -> Done:
         if text is not None:
@@ -92,7 +92,7 @@ class TerraformHarness:
         raise AssertionError(f"expected an error, got {outcome}")
 
     def list_leftovers(self) -> list[str]:
-        work = self.folder / "cache" / "terraform" / "plans"
+        work = self.directory / "cache" / "terraform" / "plans"
         return [path.name for path in work.glob("*")]
 
 

@@ -99,7 +99,7 @@ deployments: [{name: network}, {name: database}, {name: app}, {name: dns}]
 
 @dataclass
 class StackRepository(GitRepository):
-    """The git repository `folder`. Its local states are in `states`, outside of it."""
+    """The git repository `directory`. Its local states are in `states`, outside of it."""
 
     states: Path
 
@@ -126,9 +126,9 @@ class StackRepository(GitRepository):
             self.write(f"live/{environment}/{stack}/main.tf", header.replace("STACK", stack) + body)
 
     def run(self, tool: Path, stack: str, *arguments: str) -> bytes:
-        """Run Terraform or OpenTofu in the folder of a stack, such as `dev/network`."""
+        """Run Terraform or OpenTofu in the directory of a stack, such as `dev/network`."""
         env = {"PATH": "/usr/bin:/bin", "HOME": str(self.states), "CHECKPOINT_DISABLE": "1"}
-        cwd = self.folder / "live" / stack
+        cwd = self.directory / "live" / stack
         return subprocess.check_output([tool, *arguments], cwd=cwd, env=env)
 
     def apply(self, tool: Path, environment: str, stacks: Sequence[str] = STACKS) -> None:

@@ -1,7 +1,7 @@
 """The tools for the tests in `tests/real`.
 
-Run as a script, it downloads or builds each tool that a test needs, in a folder outside of the
-repository. The folder's name contains the version, so a second run finds it. A tool that isn't
+Run as a script, it downloads or builds each tool that a test needs, in a directory outside of the
+repository. The directory's name contains the version, so a second run finds it. A tool that isn't
 available is skipped with a reason, or is an error in CI.
 """
 
@@ -33,9 +33,9 @@ from foretell.system.toolchain import (
     verify_checksum,
 )
 
-TOOLS_FOLDER = Path(__file__).parent
-TESTS_FOLDER = TOOLS_FOLDER.parents[1]
-_PINS = read_pins() | read_pins(TOOLS_FOLDER / "tools.json")
+TOOLS_DIRECTORY = Path(__file__).parent
+TESTS_DIRECTORY = TOOLS_DIRECTORY.parents[1]
+_PINS = read_pins() | read_pins(TOOLS_DIRECTORY / "tools.json")
 # For machines without Go. It isn't in tools.json, which has only single executables.
 _GO = Pin(
     "go",
@@ -56,20 +56,20 @@ class MissingTool(Exception):
 
 @dataclass(frozen=True, slots=True)
 class FromGo:
-    """Built from the module in `folder`, with all versions pinned in its go.mod and go.sum.
+    """Built from the module in `directory`, with all versions pinned in its go.mod and go.sum.
 
-    `data_folder` is a folder of the tool's module that is copied next to the tool.
+    `data_directory` is a directory of the tool's module that is copied next to the tool.
     """
 
-    folder: str
+    directory: str
     package: str
     ldflags: str = ""
-    data_folder: str = ""
+    data_directory: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class FromGoModule:
-    """A folder with the files of a Go module that match `patterns`. Nothing is compiled.
+    """A directory with the files of a Go module that match `patterns`. Nothing is compiled.
 
     `checksum` is the module's hash, as in a go.sum.
     """
@@ -108,15 +108,17 @@ class ExternalTool:
 
 def _find_postgres() -> Path | None:
     """Return the server of the newest installed PostgreSQL, which isn't on the PATH on Debian."""
-    folders = list(Path("/usr/lib/postgresql").glob("[0-9]*/bin"))
-    folders.sort(key=lambda folder: int(folder.parent.name))
+    directories = list(Path("/usr/lib/postgresql").glob("[0-9]*/bin"))
+    directories.sort(key=lambda directory: int(directory.parent.name))
     pg_config = shutil.which("pg_config")
-    if pg_config and not folders:
+    if pg_config and not directories:
         process = subprocess.run(
             [pg_config, "--bindir"], capture_output=True, text=True, check=True
         )
-        folders.append(Path(process.stdout.strip()))
-    installed = [folder / "postgres" for folder in folders if (folder / "initdb").exists()]
+        directories.append(Path(process.stdout.strip()))
+    installed = [
+        directory / "postgres" for directory in directories if (directory / "initdb").exists()
+    ]
     return installed[-1] if installed else None
 
 
@@ -186,7 +188,7 @@ TOOLS: Mapping[str, ExternalTool] = {
             "argocd",
             "github.com/argoproj/argo-cd/v3/cmd",
             "-X github.com/argoproj/argo-cd/v3/common.version=3.5.13",
-            data_folder="manifests/crds",
+            data_directory="manifests/crds",
         ),
         ("version", "--client", "--short"),
     ),
@@ -204,7 +206,7 @@ TOOLS: Mapping[str, ExternalTool] = {
         FromGo(
             "kustomize-controller",
             "github.com/fluxcd/kustomize-controller",
-            data_folder="config/crd/bases",
+            data_directory="config/crd/bases",
         ),
     ),
     # The module of the Flux Operator has its own CRDs, and those of all controllers of Flux.
@@ -221,12 +223,12 @@ TOOLS: Mapping[str, ExternalTool] = {
 
 def list_required() -> list[str]:
     """Return the tools whose names are quoted in a test or a helper."""
-    tests = [path for path in TESTS_FOLDER.rglob("*.py") if path.parent != TOOLS_FOLDER]
+    tests = [path for path in TESTS_DIRECTORY.rglob("*.py") if path.parent != TOOLS_DIRECTORY]
     texts = [path.read_text(encoding="utf-8") for path in tests]
     return [name for name in TOOLS if any(f'"{name}"' in text for text in texts)]
 
 
-def get_cache_folder() -> Path:
+def get_cache_directory() -> Path:
     base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
     return Path(base) / "foretell" / "real"
 
@@ -280,10 +282,10 @@ def find_or_build(name: str) -> Path:
         return find(name)
     destination.parent.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=destination.parent.parent, prefix=f".{name}-") as work:
-        work_folder = Path(work) / destination.parent.name
-        work_folder.mkdir()
-        _run_recipe(work_folder / destination.name, tool.recipe)
-        _move_into_place(work_folder, destination.parent)
+        work_directory = Path(work) / destination.parent.name
+        work_directory.mkdir()
+        _run_recipe(work_directory / destination.name, tool.recipe)
+        _move_into_place(work_directory, destination.parent)
     return destination
 
 
@@ -297,9 +299,9 @@ def install(name: str) -> Path:
     with suppress(MissingTool):
         return find(name)
 
-    get_cache_folder().mkdir(parents=True, exist_ok=True)
+    get_cache_directory().mkdir(parents=True, exist_ok=True)
     # Several pytest workers can need the same tool, and apt-get can't run concurrently.
-    with (get_cache_folder() / "install.lock").open("w") as lock:
+    with (get_cache_directory() / "install.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         recipe = TOOLS[name].recipe
         if isinstance(recipe, FromSystem) and recipe.debian_packages:
@@ -317,9 +319,9 @@ def _install_debian_packages(packages: Sequence[str]) -> None:
 
 
 def _get_cache_path(name: str, tool: ExternalTool) -> Path:
-    # Only the folder has the version, because helm reads the name of its executable.
+    # Only the directory has the version, because helm reads the name of its executable.
     executable = name.rstrip("34") if name.startswith("helm") else name
-    return get_cache_folder() / f"{name}-{tool.version}" / executable
+    return get_cache_directory() / f"{name}-{tool.version}" / executable
 
 
 def _move_into_place(built: Path, destination: Path) -> None:
@@ -346,8 +348,8 @@ def find_go() -> str:
     """Return the path of the installed Go, or else download Go. Raises MissingTool."""
     if installed := shutil.which("go") or shutil.which("/usr/local/go/bin/go"):
         return installed
-    folder = get_cache_folder() / f"go-{_GO.version}"
-    if not folder.exists():
+    directory = get_cache_directory() / f"go-{_GO.version}"
+    if not directory.exists():
         try:
             package = asyncio.run(_download_go())
         except Unavailable as error:
@@ -355,8 +357,8 @@ def find_go() -> str:
                 f"Go is not installed, and can't be downloaded: {error.message}. "
                 "Install Go 1.26 or later"
             ) from error
-        _unpack_go(package, folder)
-    return str(folder / "bin" / "go")
+        _unpack_go(package, directory)
+    return str(directory / "bin" / "go")
 
 
 async def _download_go() -> bytes:
@@ -368,7 +370,7 @@ async def _download_go() -> bytes:
 
 
 def _unpack_go(package: bytes, destination: Path) -> None:
-    """Unpack the package's folder `go`, which has the compiler and the standard library."""
+    """Unpack the package's directory `go`, which has the compiler and the standard library."""
     destination.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=destination.parent, prefix=".go-") as work:
         with open_tar(package) as tar:
@@ -385,19 +387,19 @@ def _build(path: Path, recipe: FromGo) -> None:
     go = find_go()
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
-    recipe_folder = TOOLS_FOLDER / recipe.folder
+    recipe_directory = TOOLS_DIRECTORY / recipe.directory
     subprocess.run(
         [go, "build", *arguments],
-        cwd=recipe_folder,
+        cwd=recipe_directory,
         env=os.environ | {"CGO_ENABLED": "0"},
         check=True,
     )
-    if recipe.data_folder:
+    if recipe.data_directory:
         command = [go, "list", "-mod=readonly", "-f", "{{.Module.Dir}}", recipe.package]
         process = subprocess.run(
-            command, cwd=recipe_folder, capture_output=True, text=True, check=True
+            command, cwd=recipe_directory, capture_output=True, text=True, check=True
         )
-        source = Path(process.stdout.strip()) / recipe.data_folder
+        source = Path(process.stdout.strip()) / recipe.data_directory
         copy = shutil.copytree(source, path.parent / source.name, copy_function=shutil.copyfile)
         Path(copy).chmod(0o755)  # Go's module cache is read-only
 

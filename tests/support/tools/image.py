@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.paths import ROOT
-from tests.support.tools.build import get_cache_folder
+from tests.support.tools.build import get_cache_directory
 
 NAME = "localhost/foretell:test"
 _CACHED_STAGES = 5
@@ -50,7 +50,7 @@ class Image:
 @contextmanager
 def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Image]:
     """Build and mount the image, with the tools that are already built. Layers are cached."""
-    storage = get_cache_folder() / "containers"
+    storage = get_cache_directory() / "containers"
     buildah = [str(find("buildah")), f"--root={storage}/images", f"--runroot={storage}/run"]
 
     def run(*arguments: str) -> str:

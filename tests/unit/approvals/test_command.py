@@ -9,7 +9,7 @@ from foretell.cli.app import run
     ("line", "error"),
     [
         ("apply --destroy", "--destroy works only with --expect-plan"),
-        ("apply .", "FOLDER works only with --expect-plan"),
+        ("apply .", "DIRECTORY works only with --expect-plan"),
         ("apply --branch main --expect-plan p2:", "--branch works only without --expect-plan"),
         ("apply", "set FORETELL_PLAN_KEY"),
     ],

@@ -9,7 +9,7 @@ from foretell.cli.options import get_command_name
 
 @pytest.fixture
 def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Change to a folder with the program in .venv/bin, and with nothing on the PATH."""
+    """Change to a directory with the program in .venv/bin, and with nothing on the PATH."""
     path = tmp_path / ".venv" / "bin" / "foretell"
     path.parent.mkdir(parents=True)
     path.write_text("")
@@ -25,7 +25,7 @@ def test_the_program_is_named_as_it_was_called(checkout: Path) -> None:
     assert get_command_name(absolute=True) == f"{checkout}/.venv/bin/foretell"
 
 
-def test_on_the_path_the_program_has_no_folder(
+def test_on_the_path_the_program_has_no_directory(
     checkout: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(checkout / ".venv" / "bin"))

@@ -107,7 +107,7 @@ def test_reads_a_plan_from_standard_input(foretell, monkeypatch: pytest.MonkeyPa
     assert "x.a will be destroyed" in foretell("show", "-")[1]
 
 
-def test_reads_a_binary_plan_in_the_folder_with_its_providers(foretell) -> None:
+def test_reads_a_binary_plan_in_the_directory_with_its_providers(foretell) -> None:
     Path("infra/.terraform").mkdir(parents=True)
     Path("infra/plan").write_bytes(b"PK\x03\x04")
     tool = Path("tool")

@@ -30,7 +30,7 @@ MANIFEST = "apiVersion: v1\nkind: Service\n"
 INVENTORY = """
 jobAgents: [{name: agent, type: %s}]
 environments: [{name: prod}]
-resources: [{identifier: eu, config: {folder: live/eu}}]
+resources: [{identifier: eu, config: {directory: live/eu}}]
 deployments:
   - {name: Api, jobAgentConfig: %s}
   - {name: Network, jobAgentConfig: {repository: {url: ., path: network}}}
@@ -38,7 +38,7 @@ deployments:
 HELM = "helm", "{chart: charts/api, valuesFiles: ['charts/api/values-{{ environment.name }}.yaml']}"
 TERRAFORM = (
     "terraform",
-    "{repository: {url: ., path: '{{ resource.config.folder }}'}, varFiles: [prod.tfvars]}",
+    "{repository: {url: ., path: '{{ resource.config.directory }}'}, varFiles: [prod.tfvars]}",
 )
 
 
@@ -50,10 +50,10 @@ class Files:
     def read(self, path: str) -> tuple[str, str]:
         return self.base.get(path, ""), self.head.get(path, "")
 
-    def list_names(self, folder: str) -> Sequence[str]:
+    def list_names(self, directory: str) -> Sequence[str]:
         paths = {entry for path in self.head for entry in (path, *list_parents(path)) if entry}
         return sorted(
-            posixpath.basename(path) for path in paths if posixpath.dirname(path) == folder
+            posixpath.basename(path) for path in paths if posixpath.dirname(path) == directory
         )
 
     def name_renderer(self, file_name: str) -> str:
@@ -239,9 +239,9 @@ def test_a_new_dependency_version_is_read_from_the_chart(version: str, charts: t
 
 
 def test_nothing_outside_the_checkouts_is_read(tmp_path: Path) -> None:
-    for folder in ("base", "head", "outside"):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "a.yaml").write_text(folder)
+    for directory in ("base", "head", "outside"):
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "a.yaml").write_text(directory)
     (tmp_path / "head" / "link").symlink_to(tmp_path / "outside")
     files = ComparedCheckouts(tmp_path / "base", tmp_path / "head")
     assert files.read("a.yaml") == ("base", "head")

@@ -73,7 +73,7 @@ async def test_the_settings_can_name_an_enterprise_server() -> None:
             assert (await github.get_author()).login == "octocat"
 
 
-async def test_a_new_forge_needs_only_its_folder(tmp_path: Path, monkeypatch) -> None:
+async def test_a_new_forge_needs_only_its_directory(tmp_path: Path, monkeypatch) -> None:
     (tmp_path / "acme").mkdir()
     (tmp_path / "acme/__init__.py").touch()
     (tmp_path / "acme/ci.py").write_text(

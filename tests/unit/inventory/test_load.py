@@ -278,19 +278,19 @@ def test_a_missing_rule_file_is_reported() -> None:
     assert find_problem(text).where == "shop.yaml:3"
 
 
-def test_a_rule_file_outside_the_folder_is_rejected(tmp_path: Path) -> None:
+def test_a_rule_file_outside_the_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "secret.rego").write_text("package secret")
-    folder = tmp_path / "inventory"
-    folder.mkdir()
-    (folder / "a.yaml").write_text(
+    directory = tmp_path / "inventory"
+    directory.mkdir()
+    (directory / "a.yaml").write_text(
         "policies: [{name: p, rules: [{planValidationOpa: {name: r, file: ../secret.rego}}]}]"
     )
     with pytest.raises(InvalidRequest) as caught:
-        load_inventory([folder])
-    assert "outside the inventory's folder" in str(caught.value)
+        load_inventory([directory])
+    assert "outside the inventory's directory" in str(caught.value)
 
 
-def test_a_folder_is_read_as_one_inventory(tmp_path: Path) -> None:
+def test_a_directory_is_read_as_one_inventory(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
     (tmp_path / ".hidden").mkdir()
     (tmp_path / "a.yaml").write_text("workspace: shop\nenvironments: [{name: one}]")
@@ -301,7 +301,7 @@ def test_a_folder_is_read_as_one_inventory(tmp_path: Path) -> None:
     assert [environment.name for environment in loaded.inventory.environments] == ["one", "two"]
 
 
-def test_charts_and_rule_examples_in_the_folder_are_ignored(tmp_path: Path) -> None:
+def test_charts_and_rule_examples_in_the_directory_are_ignored(tmp_path: Path) -> None:
     for name, text in {
         "foretell.yaml": "workspace: shop\n",
         "charts/web/Chart.yaml": "name: web\n",

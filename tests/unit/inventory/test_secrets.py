@@ -57,7 +57,7 @@ def test_variables_of_foretell_cannot_be_referenced() -> None:
     assert CANARY not in message
 
 
-def test_files_outside_the_secret_folders_are_rejected(tmp_path: Path) -> None:
+def test_files_outside_the_secret_directories_are_rejected(tmp_path: Path) -> None:
     allowed = tmp_path / "allowed"
     allowed.mkdir()
     (tmp_path / "other").write_text(CANARY)

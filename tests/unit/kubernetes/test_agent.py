@@ -147,7 +147,7 @@ async def test_a_secret_among_the_values_is_masked_in_the_objects(tools: AgentTo
     assert "horse" not in repr(result)
 
 
-def test_equal_errors_may_differ_in_commits_lines_and_temporary_folders() -> None:
+def test_equal_errors_may_differ_in_commits_lines_and_temporary_directories() -> None:
     error = "chart web{} in /tmp/tmp{}: web/a.yaml:{}: line {}: no image web:{}".format
     first = strip_positions(error(" at 0123456789ab", "abcd_123", "1:10", 3, 1))
     assert strip_positions(error("", "zyxw_987", "12:4", 14, 1)) == first

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.remotes import choose_repository, parse_remote
 from foretell.kubernetes.sources.specs import GitPath
 
@@ -19,7 +19,7 @@ from foretell.kubernetes.sources.specs import GitPath
         ("https://git.test/a/b/_git/c/d", "https://git.test/a/b/_git/c", "d", ""),
     ],
 )
-def test_an_address_has_a_repository_a_folder_and_a_revision(
+def test_an_address_has_a_repository_a_directory_and_a_revision(
     reference, url, path, revision
 ) -> None:
     assert parse_remote(reference) == GitPath(path, url, revision)
@@ -37,11 +37,11 @@ def test_an_address_has_a_repository_a_folder_and_a_revision(
     ],
 )
 def test_each_spelling_of_a_url_is_the_same_repository(url: str, alias: str) -> None:
-    config = FolderConfig.model_validate({"path": ".", "repoAliases": [alias]})
+    config = DirectoryConfig.model_validate({"path": ".", "repoAliases": [alias]})
     assert choose_repository(GitPath(".", url), config, unlisted=False, root=Path()) is None
 
 
-def test_git_gets_a_url_that_it_does_not_take_for_a_folder() -> None:
+def test_git_gets_a_url_that_it_does_not_take_for_a_directory() -> None:
     location = GitPath(".", "git@git.test/a/b", "v1.0.0")
-    url = choose_repository(location, FolderConfig(path="."), unlisted=True, root=Path())
+    url = choose_repository(location, DirectoryConfig(path="."), unlisted=True, root=Path())
     assert url == "ssh://git@git.test/a/b"

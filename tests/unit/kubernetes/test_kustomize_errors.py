@@ -11,5 +11,5 @@ def test_the_log_line_of_kubectl_is_reduced_to_its_error() -> None:
         rb'E1226 08:49:21.763748   11398 run.go:72] "command failed"'
         rb' err="no \"a\" in ../k0: map[password:canary]"'
     )
-    build = KustomizeBuild(folders=["apps"])
+    build = KustomizeBuild(directories=["apps"])
     assert _format_error(output + b"\n", Path("/build"), build) == 'no "a" in apps: map…'

@@ -72,7 +72,7 @@ async def test_only_allowed_repositories_are_planned(
     assert "is not allowed" in message
 
 
-async def test_a_link_does_not_allow_another_folder(tmp_path: Path) -> None:
+async def test_a_link_does_not_allow_another_directory(tmp_path: Path) -> None:
     (tmp_path / "ours").mkdir()
     (tmp_path / "theirs").mkdir()
     (tmp_path / "ours" / "link").symlink_to(tmp_path / "theirs")
@@ -93,7 +93,7 @@ async def test_a_missing_commit_is_an_error(tmp_path: Path) -> None:
     assert "metadata.commit" in message
 
 
-async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
+async def test_a_local_plan_reads_its_own_directory(tmp_path: Path) -> None:
     repositories = make_repositories(tmp_path / "cache")
     side = make_side({}, checkout=Checkout(str(tmp_path), ""))
     files = await check_out(repositories, RepositoryLocation("."), PLAN, side, None)
@@ -103,9 +103,9 @@ async def test_a_local_plan_reads_its_own_folder(tmp_path: Path) -> None:
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     """Create a repository acme/infra with one commit."""
-    folder = tmp_path / "acme" / "infra"
-    commit_files(folder)
-    return folder
+    directory = tmp_path / "acme" / "infra"
+    commit_files(directory)
+    return directory
 
 
 async def test_the_head_counts_only_for_its_own_repository(

@@ -40,10 +40,10 @@ def write(tree: Path, files: dict[str, str]) -> None:
         ('a = file("./x/../../common.txt")', "", ["live/common.txt"]),
         ('a = file("../../data/${a.b.id}")', "", ["data/a.json", "data/b.json"]),
         ('a = file("../../data/a${var.suffix}")', "", ["data/a.json"]),
-        ('a = file("../../${var.folder}/b.json")', "", ["data/b.json"]),
+        ('a = file("../../${var.directory}/b.json")', "", ["data/b.json"]),
         ('a = file("../../vars/a b.tfvars")', "", ["vars/a b.tfvars"]),
         ('a = fileset("../..", "data/*.json")', "", ["data/a.json", "data/b.json"]),
-        ('a = format("%s/../common.txt", var.folder)', "", ["live/common.txt"]),
+        ('a = format("%s/../common.txt", var.directory)', "", ["live/common.txt"]),
         ('a = var.b ? "../common.txt" : null', "", ["live/common.txt"]),
         ("a = <<-EOT\n  cd ..\n  sh ${path.module}/../common.txt\nEOT", "", ["live/common.txt"]),
         ('a = file("../${var.name}")', "", ["live/other/main.tf", "live/common.txt"]),
@@ -98,7 +98,7 @@ def test_a_stack_has_its_variables_files_and_what_its_links_lead_to(tmp_path: Pa
     assert (stack.module, stack.var_files) == ("live/web", ("vars/prod.tfvars",))
 
 
-def test_data_folders_and_the_default_state_are_left_out(tmp_path: Path) -> None:
+def test_data_directories_and_the_default_state_are_left_out(tmp_path: Path) -> None:
     names = ".terraform/environment", "terraform.tfstate", "terraform.tfstate.d/a/terraform.tfstate"
     write(tmp_path, {f"web/{name}": "" for name in (*names, "m/.terraform/x")})
     (tmp_path / "web/main.tf").write_text('file("../web/terraform.tfstate")')

@@ -34,7 +34,7 @@ from foretell.secrets.names import SecretNames
 from foretell.system.git import Checkouts
 from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings
 from foretell.system.toolchain import Toolchain
-from foretell.system.tree import find_work_tree, is_inside_any, make_private_folder
+from foretell.system.tree import find_work_tree, is_inside_any, make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
 from foretell.terraform.driver import ERRORED_STATE
 from foretell.terraform.execution.approved import ApplyOutcome, ApprovedApply, apply_approved
@@ -60,8 +60,9 @@ _COMMON_OPTIONS: Final = ("file", "allow_provisioners", "lock_timeout", "stop_ti
 
 def apply(  # noqa: PLR0913 - a command's options are its parameters
     ctx: typer.Context,
-    folder: Annotated[
-        Path, typer.Argument(exists=True, file_okay=False, help="With a hash: the stack's folder.")
+    directory: Annotated[
+        Path,
+        typer.Argument(exists=True, file_okay=False, help="With a hash: the stack's directory."),
     ] = Path(),
     *,
     deployment: Annotated[
@@ -80,7 +81,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     expect_plan: Annotated[
         str | None,
-        typer.Option(metavar="HASH", help="Apply only FOLDER, if its plan has this hash."),
+        typer.Option(metavar="HASH", help="Apply only DIRECTORY, if its plan has this hash."),
     ] = None,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
@@ -91,12 +92,12 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
             "-f",
             metavar="PATH",
             show_default="foretell.yaml, if it exists",
-            help="The inventory with the rules: a file or a folder.",
+            help="The inventory with the rules: a file or a directory.",
         ),
     ] = None,
     var_file: Annotated[
         list[str] | None,
-        typer.Option(metavar="FILE", help="A variables file, relative to FOLDER. Repeatable."),
+        typer.Option(metavar="FILE", help="A variables file, relative to DIRECTORY. Repeatable."),
     ] = None,
     backend_config: BackendConfig = None,
     destroy: Annotated[bool, typer.Option("--destroy", help="Plan with -destroy.")] = False,
@@ -145,11 +146,15 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         timeouts = lock_timeout, stop_timeout
         merged = MergedApplyOptions(file, deployment, branch, allow_provisioners, *timeouts)
         raise CommandExit(asyncio.run(apply_merged(merged)))
-    _check_arguments(folder, expect_plan)
-    plan_key, settings, folder = read_key(key_file, key_env), read_settings(), folder.resolve()
-    make_private_folder(settings.cache_dir)
+    _check_arguments(directory, expect_plan)
+    plan_key, settings, directory = (
+        read_key(key_file, key_env),
+        read_settings(),
+        directory.resolve(),
+    )
+    make_private_directory(settings.cache_dir)
     var_files = var_file or []
-    backend = [entry if "=" in entry else str(folder / entry) for entry in backend_config or ()]
+    backend = [entry if "=" in entry else str(directory / entry) for entry in backend_config or ()]
     request = RunRequest(Operation.APPLY, lock_timeout, backend_config=tuple(backend))
     environment = _select_environment(plan_key)
     rules = replace(
@@ -157,25 +162,25 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         names=SecretNames(tuple(mask_names or ())),
     )
     masker = Masker(environment | request.backend_values, rules)
-    for text in _read_input_files(folder, [*var_files, *backend]):
+    for text in _read_input_files(directory, [*var_files, *backend]):
         masker.add_input_file(text)
     is_approval = False
     with suppress(InvalidRequest):
         is_approval = bool(load_fingerprint(settings.cache_dir, expect_plan, plan_key).scope)
 
     async def plan_and_apply() -> ApplyOutcome:
-        async with _open_source(settings, folder, var_files, file, is_approval) as files:
+        async with _open_source(settings, directory, var_files, file, is_approval) as files:
             workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
             source = files.add_inputs(StateBackend("", request.backend_values, workspace))
             unit = source.stack.unit if source.stack else None
-            runtime = await find_terraform(executable or choose_executable(folder, unit))
+            runtime = await find_terraform(executable or choose_executable(directory, unit))
             options = tuple(f"-var-file={name}" for name in source.var_files)
             options += tuple(f"-var={name}={value}" for name, value in source.vars.items())
             approved = ApprovedApply(
                 expect_plan,
                 plan_key,
                 runtime.path,
-                folder,
+                directory,
                 source.stack,
                 {**environment, **source.variables},
                 replace(
@@ -206,7 +211,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
 
 @dataclass(frozen=True, slots=True)
 class _Source:
-    """What to apply. Without `stack`, it's the folder itself.
+    """What to apply. Without `stack`, it's the directory itself.
 
     `var_files` are for `-var-file`, `vars` for `-var`, and `variables` for the environment.
     """
@@ -231,20 +236,21 @@ class _Source:
 @asynccontextmanager
 async def _open_source(
     settings: Settings,
-    folder: Path,
+    directory: Path,
     var_files: Sequence[str],
     file: Path | None,
     is_approval: bool,
 ) -> AsyncIterator[_Source]:
-    """Yield the stack of `folder` without the files that git ignores, and the rules for it.
+    """Yield the stack of `directory` without the files that git ignores, and the rules for it.
 
-    A hash of `foretell tfplan hash` is for a plan of the folder as it is. So the folder is used
-    directly if it has ignored files, unless the inventory or the hash says that Foretell plans it.
+    A hash of `foretell tfplan hash` is for a plan of the directory as it is. So the directory is
+    used directly if it has ignored files, unless the inventory or the hash says that Foretell plans
+    it.
     """
     in_place = _Source(None, var_files, StackRules())
-    is_unit = any((folder / name).exists() for name in UNIT_FILES)
+    is_unit = any((directory / name).exists() for name in UNIT_FILES)
     try:
-        root = find_work_tree(folder)
+        root = find_work_tree(directory)
     except InvalidRequest:
         if file or is_unit:
             raise
@@ -253,30 +259,30 @@ async def _open_source(
     if file and not (file.exists() and file.resolve().is_relative_to(root)):
         raise InvalidRequest(f"--file: {file} is not an inventory in the repository {root}")
     tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
-    module = folder.relative_to(root)
-    async with open_stack_rules(settings, root, tree, folder, make_locator(root, file)) as rules:
+    module = directory.relative_to(root)
+    async with open_stack_rules(settings, root, tree, directory, make_locator(root, file)) as rules:
         ignored = sorted(
             name
-            for name in os.listdir(folder)
+            for name in os.listdir(directory)
             if not os.path.lexists(tree / module / name) and name != ".git"
             if name == DATA_DIR or not is_generated(name)
         )
         if ignored and not (rules.targets or is_approval or is_unit):
-            log(f"Running in the folder itself, because git ignores {join_names(ignored)}")
+            log(f"Running in the directory itself, because git ignores {join_names(ignored)}")
             yield replace(in_place, rules=rules)
             return
         if inputs := [name for name in ignored if name != DATA_DIR]:
             log(f"Leaving out what git ignores: {join_names(inputs)}")
-        names = [_locate_var_file(folder, name, tree / module, tree) for name in var_files]
+        names = [_locate_var_file(directory, name, tree / module, tree) for name in var_files]
         stack = read_stack(tree, str(module), [name for name in names if not os.path.isabs(name)])
         yield _Source(stack, names, rules)
 
 
-def _locate_var_file(folder: Path, name: str, copy: Path, tree: Path) -> str:
+def _locate_var_file(directory: Path, name: str, copy: Path, tree: Path) -> str:
     """Return a path relative to the root module, or an absolute one if the file isn't in git."""
-    relative = os.path.relpath(folder / name, folder)
+    relative = os.path.relpath(directory / name, directory)
     is_in_tree = (copy / relative).is_file() and is_inside_any(copy / relative, [tree])
-    return relative if is_in_tree else str(folder / name)
+    return relative if is_in_tree else str(directory / name)
 
 
 def _select_environment(plan_key: bytes) -> dict[str, str]:
@@ -296,29 +302,29 @@ def _check_mode(ctx: typer.Context, *, has_hash: bool) -> None:
         is_given = source is not None and source.name == "COMMANDLINE"
         is_for_hash = parameter.name not in _MERGED_OPTIONS
         if is_given and parameter.name not in _COMMON_OPTIONS and is_for_hash != has_hash:
-            name = "FOLDER" if parameter.name == "folder" else parameter.opts[0]
+            name = "DIRECTORY" if parameter.name == "directory" else parameter.opts[0]
             raise InvalidRequest(
                 f"{name} works only {'with' if is_for_hash else 'without'} --expect-plan"
             )
 
 
-def _check_arguments(folder: Path, expect_plan: str) -> None:
+def _check_arguments(directory: Path, expect_plan: str) -> None:
     if not _PLAN_HASH.fullmatch(expect_plan):
         raise InvalidRequest(
             "--expect-plan: expected `p2:` and 64 hex digits. Copy the hash from the plan of the "
             "pull request, or from `foretell tfplan hash`"
         )
-    if (folder / ERRORED_STATE).exists():
+    if (directory / ERRORED_STATE).exists():
         raise InvalidRequest(
-            f"{folder / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
+            f"{directory / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
             "with `terraform state push`, then delete the file"
         )
 
 
-def _read_input_files(folder: Path, names: list[str]) -> Iterator[str]:
+def _read_input_files(directory: Path, names: list[str]) -> Iterator[str]:
     """Yield the text of the named files, and of the variables files that load automatically."""
-    auto_loaded = *folder.glob("terraform.tfvars*"), *folder.glob("*.auto.tfvars*")
-    for file in (*auto_loaded, *(folder / name for name in names)):
+    auto_loaded = *directory.glob("terraform.tfvars*"), *directory.glob("*.auto.tfvars*")
+    for file in (*auto_loaded, *(directory / name for name in names)):
         with suppress(OSError):  # Terraform reports unreadable files itself
             if file.is_file():  # skip pipes: only Terraform may consume their content
                 yield file.read_text("utf-8", "replace")

@@ -93,7 +93,7 @@ class StackRules:
 
 
 def make_locator(root: Path, file: Path | None) -> InventoryLocator:
-    """Look for the inventory at `file`, or by default at the top and then in the current folder."""
+    """Look for the inventory at `file`, or else at the top and then in the current directory."""
     if file:
         return InventoryLocator((file.resolve().relative_to(root),), is_explicit=True)
 
@@ -105,9 +105,9 @@ def make_locator(root: Path, file: Path | None) -> InventoryLocator:
 
 @asynccontextmanager
 async def open_stack_rules(
-    settings: Settings, root: Path, tree: Path, folder: Path, locator: InventoryLocator
+    settings: Settings, root: Path, tree: Path, directory: Path, locator: InventoryLocator
 ) -> AsyncIterator[StackRules]:
-    """Yield the rules for the root module `folder`. `tree` is a copy of the work tree `root`.
+    """Yield the rules for the root module `directory`. `tree` is a copy of the work tree `root`.
 
     Raises ForetellError if the inventory is invalid.
     """
@@ -121,7 +121,7 @@ async def open_stack_rules(
     inventories = read_inventories(revision, revision, await read_origin(root))
     policies = inventories.merge_policies()
     async with open_runner(settings, has_rules=bool(policies)) as runner:
-        module = (tree / folder.relative_to(root)).resolve()
+        module = (tree / directory.relative_to(root)).resolve()
         targets = [
             target
             async for target in _list_terraform_targets(runner, inventories, tree)

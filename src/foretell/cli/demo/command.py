@@ -31,7 +31,7 @@ def demo(
     keep: Annotated[
         Path | None,
         typer.Option(
-            metavar="FOLDER", help="Write the example repository to this folder, and keep it."
+            metavar="DIRECTORY", help="Write the example repository to this directory, and keep it."
         ),
     ] = None,
 ) -> None:
@@ -46,8 +46,8 @@ def demo(
 
       foretell plan --local -f /tmp/shop/foretell.yaml --base 1.8.2 --head 1.9.0
     """
-    with tempfile.TemporaryDirectory(prefix="foretell-demo-") as folder:
-        report = asyncio.run(_plan_example(read_settings(), keep or Path(folder) / "shop"))
+    with tempfile.TemporaryDirectory(prefix="foretell-demo-") as directory:
+        report = asyncio.run(_plan_example(read_settings(), keep or Path(directory) / "shop"))
     write_report(report, output)
     exit_code = report.choose_exit_code(detailed=True)
     if output is Output.TABLE:
@@ -68,10 +68,10 @@ def _describe_kinds(report: CommitReport) -> str:
     return "\n".join(lines)
 
 
-def _format_next_steps(exit_code: int, folder: Path | None) -> str:
+def _format_next_steps(exit_code: int, directory: Path | None) -> str:
     purpose, command = (
-        ("To plan your own changes to the example", f"plan -f {folder}/foretell.yaml")
-        if folder
+        ("To plan your own changes to the example", f"plan -f {directory}/foretell.yaml")
+        if directory
         else ("To change this repository and plan it", "demo --keep /tmp/shop")
     )
     return f"""
@@ -80,9 +80,9 @@ The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[exit_code]}.
 To do the same on a server: {get_command_name()} serve --demo"""
 
 
-async def _plan_example(settings: Settings, folder: Path) -> CommitReport:
+async def _plan_example(settings: Settings, directory: Path) -> CommitReport:
     helm = await find_demo_helm(settings)
-    repository = await make_repository(folder)
+    repository = await make_repository(directory)
     options = LocalPlanOptions(repository.path / "foretell.yaml", BASE_TAG, HEAD_TAG)
     with show_progress() as progress:
         return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))

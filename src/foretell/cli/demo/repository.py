@@ -36,33 +36,33 @@ class DemoRepository:
     head: str
 
 
-async def make_repository(folder: Path) -> DemoRepository:
-    """Write the repository to `folder`, which must be empty or missing.
+async def make_repository(directory: Path) -> DemoRepository:
+    """Write the repository to `directory`, which must be empty or missing.
 
     The second release changes the image on all targets, except one whose image tag is pinned. It
     also adds an autoscaler in production, which a rule denies, and renames a port there that the
     Service needs. In staging, it changes an immutable field. Raises InvalidRequest if git fails
-    or the folder isn't empty.
+    or the directory isn't empty.
     """
-    if folder.exists() and any(folder.iterdir()):
-        raise InvalidRequest(f"{folder} is not empty: use a new folder")
+    if directory.exists() and any(directory.iterdir()):
+        raise InvalidRequest(f"{directory} is not empty: use a new directory")
     with as_file(files("foretell.cli.demo") / "files") as content:
-        shutil.copytree(content / "before", folder, dirs_exist_ok=True)
-        await _run_git(folder, "init", "--quiet", "--initial-branch=main")
-        base = await _commit_release(folder, BASE_TAG)
-        shutil.copytree(content / "after", folder, dirs_exist_ok=True)
-    return DemoRepository(folder, base, await _commit_release(folder, HEAD_TAG))
+        shutil.copytree(content / "before", directory, dirs_exist_ok=True)
+        await _run_git(directory, "init", "--quiet", "--initial-branch=main")
+        base = await _commit_release(directory, BASE_TAG)
+        shutil.copytree(content / "after", directory, dirs_exist_ok=True)
+    return DemoRepository(directory, base, await _commit_release(directory, HEAD_TAG))
 
 
-async def _commit_release(folder: Path, tag: str) -> str:
-    await _run_git(folder, "add", "--all")
-    await _run_git(folder, "commit", "--quiet", "--no-gpg-sign", f"--message=Storefront {tag}")
-    await _run_git(folder, "tag", "--no-sign", tag)
-    return await _run_git(folder, "rev-parse", "HEAD")
+async def _commit_release(directory: Path, tag: str) -> str:
+    await _run_git(directory, "add", "--all")
+    await _run_git(directory, "commit", "--quiet", "--no-gpg-sign", f"--message=Storefront {tag}")
+    await _run_git(directory, "tag", "--no-sign", tag)
+    return await _run_git(directory, "rev-parse", "HEAD")
 
 
-async def _run_git(folder: Path, *arguments: str) -> str:
-    completed = await run_git("-C", str(folder.absolute()), *arguments, env=_GIT_AUTHOR_ENV)
+async def _run_git(directory: Path, *arguments: str) -> str:
+    completed = await run_git("-C", str(directory.absolute()), *arguments, env=_GIT_AUTHOR_ENV)
     if completed.returncode != 0:
-        raise InvalidRequest(f"git {arguments[0]} failed in {folder}: {tail(completed.stderr)}")
+        raise InvalidRequest(f"git {arguments[0]} failed in {directory}: {tail(completed.stderr)}")
     return completed.stdout.decode().strip()

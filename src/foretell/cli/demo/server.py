@@ -33,7 +33,7 @@ async def prepare_demo_settings(settings: Settings) -> Settings:
     """
     overrides = {
         "helm": await find_demo_helm(settings),
-        "chart_roots": (*settings.chart_roots, _get_repository_folder(settings)),
+        "chart_roots": (*settings.chart_roots, _get_repository_directory(settings)),
     }
     return settings.model_copy(update=overrides)
 
@@ -43,11 +43,11 @@ async def create_example(backend: "Backend") -> Path:
 
     Deletes the repository that an earlier `foretell serve --demo` created, even if it was edited.
     """
-    folder = _get_repository_folder(backend.settings)
-    shutil.rmtree(folder, ignore_errors=True)
-    await make_repository(folder)
-    file = folder / "foretell.yaml"
-    file.write_text(add_repository_fields(file.read_text(), folder))
+    directory = _get_repository_directory(backend.settings)
+    shutil.rmtree(directory, ignore_errors=True)
+    await make_repository(directory)
+    file = directory / "foretell.yaml"
+    file.write_text(add_repository_fields(file.read_text(), directory))
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
     await _record_base_version_as_deployed(backend, loaded.inventory)
@@ -76,7 +76,7 @@ async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
     return secret, f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
 
 
-def _get_repository_folder(settings: Settings) -> Path:
+def _get_repository_directory(settings: Settings) -> Path:
     return settings.cache_dir / "demo" / "storefront"
 
 

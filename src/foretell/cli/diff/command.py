@@ -180,7 +180,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
         list[str],
         typer.Argument(
             metavar="BEFORE AFTER",
-            help="Files, folders, or - for standard input. With --base, a single PATH.",
+            help="Files, directories, or - for standard input. With --base, a single PATH.",
         ),
     ],
     base: Annotated[
@@ -284,7 +284,7 @@ def _check_arguments(request: DiffRequest) -> None:
     if [*request.paths, *request.second_render_paths, request.ignore_file].count(STDIN) > 1:
         raise InvalidRequest("standard input (-) can only be used once. Use files for the others")
     if request.base and STDIN in request.paths:
-        raise InvalidRequest("--base needs a file or a folder, not standard input (-)")
+        raise InvalidRequest("--base needs a file or a directory, not standard input (-)")
 
 
 async def _read_and_compare(
@@ -327,7 +327,7 @@ async def _read_sides(request: DiffRequest) -> tuple[DiffSide, DiffSide]:
         return read_side(before_path), read_side(after_path)
     from foretell.system.settings import read_settings  # slow to import, and rarely needed
 
-    # Resolve symlinks in the parent folders only: the path itself may be a committed symlink.
+    # Resolve symlinks in the parent directories only: the path itself may be a committed symlink.
     path = Path(os.path.abspath(request.paths[0]))
     path = path.parent.resolve() / path.name
     checkouts = Checkouts(read_settings().cache_dir / "checkouts")
@@ -357,7 +357,7 @@ def _compare(
 
 def _read_ignore_file(path: str) -> str:
     if path != STDIN and Path(path).is_dir():
-        raise InvalidRequest(f"{path} is a folder. --ignore needs a file")
+        raise InvalidRequest(f"{path} is a directory. --ignore needs a file")
     content, _ = read_side(path).files[0]
     try:
         return content.decode()

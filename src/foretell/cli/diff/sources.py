@@ -1,4 +1,4 @@
-"""Read what `foretell diff` compares: files, folders, standard input or a path at a revision.
+"""Read what `foretell diff` compares: files, directories, standard input or a path at a revision.
 
 Each side of the comparison is limited to `MAX_BYTES`. Larger input is never read in full.
 """
@@ -38,14 +38,14 @@ class DiffSide:
 
 
 def read_side(path: str) -> DiffSide:
-    """Read a file, a folder with its subfolders, or standard input for `-`.
+    """Read a file, a directory with its subdirectories, or standard input for `-`.
 
     Raises NotFound, or InvalidRequest with the name of the file and the reason.
     """
     if path == STDIN:
         content = _read_limited(sys.stdin.buffer, "standard input", MAX_BYTES)
         return DiffSide("standard input", [(content, "standard input")])
-    return _read_file_or_folder(Path(path), mask_credentials(path))
+    return _read_file_or_directory(Path(path), mask_credentials(path))
 
 
 async def read_revision(checkouts: Checkouts, path: Path, revision: str) -> DiffSide:
@@ -71,7 +71,7 @@ def _read_in_checkout(tree: Path, relative_path: str, revision: str) -> DiffSide
     if not path.exists():
         name = relative_path + checkout.name_suffix
         return DiffSide(name, [], (f"{name} does not exist; this side is empty",))
-    return _read_file_or_folder(path, relative_path, checkout)
+    return _read_file_or_directory(path, relative_path, checkout)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class _Checkout:
         return safe_join(self.tree, str(path.relative_to(self.tree.resolve())))
 
 
-def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = None) -> DiffSide:
+def _read_file_or_directory(path: Path, name: str, checkout: _Checkout | None = None) -> DiffSide:
     if not os.path.lexists(path):
         raise NotFound(f"{name} not found. To compare a git revision, pass --base REVISION")
     name_suffix = checkout.name_suffix if checkout else ""
@@ -104,15 +104,15 @@ def _read_file_or_folder(path: Path, name: str, checkout: _Checkout | None = Non
     return DiffSide(side_name, files, tuple(warnings))
 
 
-def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
-    """Return the relative paths of a folder's manifests, sorted, and any warnings."""
-    if not any(folder.iterdir()):
-        return [], [f"{name} is an empty folder"]
+def _list_manifests(directory: Path, name: str) -> tuple[list[str], list[str]]:
+    """Return the relative paths of a directory's manifests, sorted, and any warnings."""
+    if not any(directory.iterdir()):
+        return [], [f"{name} is an empty directory"]
     files, warnings = [], []
-    for path in _walk_files(folder):
-        relative = str(path.relative_to(folder))
+    for path in _walk_files(directory):
+        relative = str(path.relative_to(directory))
         if path.is_dir():
-            warnings.append(f"{name}/{relative} is skipped: it is a link to a folder")
+            warnings.append(f"{name}/{relative} is skipped: it is a link to a directory")
         elif path.name in _KUSTOMIZATIONS:
             warnings.append(
                 f"{name}/{relative} is skipped: it is input for kustomize, not a manifest. To "
@@ -127,7 +127,7 @@ def _list_manifests(folder: Path, name: str) -> tuple[list[str], list[str]]:
     if len(files) > MAX_FILES:
         raise InvalidRequest(
             f"{name} contains {len(files):,} manifests, the limit is {MAX_FILES:,}. Compare its "
-            "subfolders one by one"
+            "subdirectories one by one"
         )
     return sorted(files), sorted(warnings)
 
@@ -139,14 +139,14 @@ def _reject_chart_or_special_file(path: Path, name: str) -> None:
             "foretell diff <(helm template A) <(helm template B)"
         )
     if not path.is_symlink() and not path.is_file():
-        raise InvalidRequest(f"{name} is neither a file nor a folder")
+        raise InvalidRequest(f"{name} is neither a file nor a directory")
 
 
-def _walk_files(folder: Path) -> Iterator[Path]:
-    """Yield all files below `folder`, and all symlinks to folders. Skips hidden names."""
-    for parent, folders, files in os.walk(folder):
-        folders[:] = sorted(name for name in folders if not name.startswith("."))
-        links = [name for name in folders if os.path.islink(os.path.join(parent, name))]
+def _walk_files(directory: Path) -> Iterator[Path]:
+    """Yield all files below `directory`, and all symlinks to directories. Skips hidden names."""
+    for parent, directories, files in os.walk(directory):
+        directories[:] = sorted(name for name in directories if not name.startswith("."))
+        links = [name for name in directories if os.path.islink(os.path.join(parent, name))]
         yield from (Path(parent, name) for name in (*files, *links) if not name.startswith("."))
 
 

@@ -67,7 +67,7 @@ def init(
     if not repository.targets:
         raise InvalidRequest(
             f"found no chart, kustomization, manifest or Terraform configuration in {root}. To "
-            "see an example inventory, run `foretell demo --keep FOLDER`"
+            "see an example inventory, run `foretell demo --keep DIRECTORY`"
         )
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(format_starter_inventory(repository, SCHEMA_FILE), "utf-8")
@@ -146,8 +146,8 @@ async def _choose_base(root: Path, targets: Sequence[DiscoveredTarget]) -> tuple
 
     paths = {path or "." for target in targets for path in (target.path, *target.files)}
     # Kustomizations, Flux and Argo CD can refer to YAML files anywhere in the repository.
-    may_use_other_folders = any(target.tool is not Tool.HELM for target in targets)
-    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if may_use_other_folders else paths
+    may_use_other_directories = any(target.tool is not Tool.HELM for target in targets)
+    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if may_use_other_directories else paths
     last_commit = await git("log", "-1", "--first-parent", "--format=%h %s", "--", *pathspecs)
     parent = f"{last_commit.partition(' ')[0]}^"
     parent_paths = await git("ls-tree", "-r", "-t", "-z", "--name-only", parent)

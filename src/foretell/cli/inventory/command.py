@@ -40,7 +40,7 @@ Files = Annotated[
     typer.Argument(
         default_factory=find_default_files,
         show_default=DEFAULT_FILE,
-        help="YAML files, or folders of them.",
+        help="YAML files, or directories of them.",
     ),
 ]
 _MAX_LISTED = 20

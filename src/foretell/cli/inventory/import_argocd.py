@@ -48,7 +48,7 @@ def import_argo_cd(
 ) -> None:
     """Write an inventory of a repository's Argo CD Applications.
 
-    Each folder of the repository becomes a deployment, each Application a target, and each
+    Each directory of the repository becomes a deployment, each Application a target, and each
     AppProject an environment. Set ARGOCD_AUTH_TOKEN to a token that can read Applications.
 
     Example:  foretell inventory import argo-cd --argocd argocd.example.com --repo shop/platform
@@ -65,17 +65,17 @@ def import_argo_cd(
     )
     _write(dump(document), file)
     if file != STDOUT:
-        folder_count = len({application.path for application in applications})
+        directory_count = len({application.path for application in applications})
         typer.echo(
             f"{file}: {pluralize(len(applications), 'Application')} in "
-            f"{pluralize(folder_count, 'folder')}",
+            f"{pluralize(directory_count, 'directory', 'directories')}",
             err=True,
         )
     _warn_about_secrets(applications)
 
 
 async def _read_file_tree_of_clone(repository: str) -> FileTree | None:
-    """Return the files at HEAD, or None if the current folder isn't in a clone of `repository`."""
+    """Return the files at HEAD, or None if this command runs outside a clone of `repository`."""
     with suppress(ForetellError):
         clone = find_work_tree(Path.cwd())
         if is_same_repository(repository, await read_origin_url(clone)):

@@ -49,7 +49,7 @@ COMMIT_ID = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 class ArgoPlanOptions:
     """The options of `foretell plan --argocd`.
 
-    `repository` and `sha` default to the checkout in the current folder. Without `base`, all
+    `repository` and `sha` default to the checkout in the current directory. Without `base`, all
     Applications are planned. Without `branch`, Applications that track any branch are planned.
     """
 
@@ -77,7 +77,7 @@ class AffectedApplications:
 
 
 async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> CommitReport:
-    """Return a report with a plan for each folder with affected Applications, sorted by slug.
+    """Return a report with a plan for each directory with affected Applications, sorted by slug.
 
     Raises ForetellError if Argo CD or the repository can't be read.
     """
@@ -134,7 +134,7 @@ def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
 async def _fill_defaults_from_git(
     options: ArgoPlanOptions, checkouts: Checkouts
 ) -> ArgoPlanOptions:
-    """Take the commit id, the repository and the branch from the clone in the current folder.
+    """Take the commit id, the repository and the branch from the clone in the current directory.
 
     Raises InvalidRequest if neither the options nor the clone give the commit and the repository.
     Argo CD needs a commit id, because it may resolve a name such as HEAD to a different commit.
@@ -211,7 +211,7 @@ def _make_inventory(
 
 
 async def _read_change(options: ArgoPlanOptions) -> CommitRange:
-    """Read the changed files from the clone in the current folder.
+    """Read the changed files from the clone in the current directory.
 
     Without --base, or if git fails, the changed files are unknown, so all Applications are planned.
     """

@@ -152,7 +152,7 @@ InventoryOption = Annotated[
         "-f",
         metavar="PATH",
         show_default="foretell.yaml, if it exists",
-        help="Foretell's configuration: a file or a folder.",
+        help="Foretell's configuration: a file or a directory.",
     ),
 ]
 BaseOption = Annotated[
@@ -202,8 +202,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     policy_input: Annotated[
         Path | None,
         typer.Option(
-            metavar="FOLDER",
-            help="Save the input of rules to this folder, to write and test rules with it.",
+            metavar="DIRECTORY",
+            help="Save the input of rules to this directory, to write and test rules with it.",
         ),
     ] = None,
     validate: ValidateOption = True,
@@ -339,8 +339,8 @@ def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], in
     """Plan and publish the pull request of a CI job, and return the exit code."""
     from foretell.cli.plan import comment, publish
 
-    if folder := comment.find_folder_for_terraform_plans():
-        typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, folder)))
+    if directory := comment.find_directory_for_terraform_plans():
+        typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, directory)))
         return 0
     report = run_with_progress(partial(comment.plan_pull_request, options))
     return asyncio.run(publish.publish_pull_request(report, options, show))

@@ -77,13 +77,13 @@ def _make_failed_plan(job: CiJob, message: str, reason: PlanReason | None = None
     )
 
 
-def find_folder_for_terraform_plans() -> Path | None:
+def find_directory_for_terraform_plans() -> Path | None:
     """Return where this job saves Terraform's plans, if it runs Terraform for a later job."""
     return make_agent_settings(read_settings(), trusted=False).get(TerraformSettings).save_terraform
 
 
 async def save_terraform_plans(
-    options: LocalPlanOptions, folder: Path, progress: ProgressCallback
+    options: LocalPlanOptions, directory: Path, progress: ProgressCallback
 ) -> str:
     """Run only Terraform for the job's pull request, and return a summary for the log.
 
@@ -98,14 +98,14 @@ async def save_terraform_plans(
             "to the job that comments"
         )
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / "saved").touch()  # CI systems don't upload an empty folder
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "saved").touch()  # CI systems don't upload an empty directory
     except OSError as error:
-        raise InvalidRequest(f"cannot write to {folder}: {error.strerror}") from error
+        raise InvalidRequest(f"cannot write to {directory}: {error.strerror}") from error
     async with _make_sandbox() as sandbox:
         options = replace(options, only_agent="terraform")
         report = await plan_job(read_job(os.environ), options, progress, settings, sandbox)
-    saved = pluralize(len(list(folder.glob("plan-*"))), "Terraform target")
+    saved = pluralize(len(list(directory.glob("plan-*"))), "Terraform target")
     errors = f" {pluralize(report.summary.errored, 'target')} failed."
     return f"Saved {saved} for the job that comments.{errors if report.summary.errored else ''}"
 
@@ -130,7 +130,7 @@ async def plan_job(
         typer.echo(escape_invisible(f"warning: {warning}"), err=True)
 
     path = change.inventory_paths[0]
-    if not any(os.path.exists(folder / path) for folder in (changes.base, changes.head)):
+    if not any(os.path.exists(directory / path) for directory in (changes.base, changes.head)):
         if uncommitted := locator.find_relative(root):
             raise InvalidRequest(
                 f"{uncommitted} isn't committed, but a pull request is planned with the inventory "

@@ -46,7 +46,7 @@ class LocalPlanOptions:
     deployment: str = ""
     tag: str = ""
     context_lines: int | None = None
-    policy_input_folder: Path | None = None
+    policy_input_directory: Path | None = None
     pull_request: CommitRef | None = None
     plans_all: bool = False
     only_agent: str = ""
@@ -81,8 +81,8 @@ async def plan_change(
     isolation: Isolation | None = None,
 ) -> CommitReport:
     """Call `plan_commit` with the command's options. With `isolation`, files aren't trusted."""
-    if options.policy_input_folder:
-        _create_policy_input_folder(options.policy_input_folder)
+    if options.policy_input_directory:
+        _create_policy_input_directory(options.policy_input_directory)
     if not options.validates:
         settings = settings.model_copy(update={"validate_objects": False})
     policies = () if options.only_agent else change.policies
@@ -99,10 +99,10 @@ async def plan_change(
         report = await plan_commit(change, planner, options.deployment)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
-    if folder := options.policy_input_folder:
+    if directory := options.policy_input_directory:
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
-        await write_policy_inputs(report.plans, planner.invocations, folder)
+        await write_policy_inputs(report.plans, planner.invocations, directory)
     plans = [set_context_lines(plan, planner, options.context_lines) for plan in report.plans]
     report = replace(report, plans=tuple(plans))
     return name_version(report, options.tag or change.head.revision or WORKTREE)
@@ -120,12 +120,14 @@ def _print_line(text: str) -> None:
     typer.echo(escape_invisible(text), err=True)
 
 
-def _create_policy_input_folder(folder: Path) -> None:
-    """Create the folder before anything is planned. Raises InvalidRequest if that fails."""
+def _create_policy_input_directory(directory: Path) -> None:
+    """Create the directory before anything is planned. Raises InvalidRequest if that fails."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise InvalidRequest(f"--policy-input: cannot create {folder}: {error.strerror}") from error
+        raise InvalidRequest(
+            f"--policy-input: cannot create {directory}: {error.strerror}"
+        ) from error
 
 
 async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy]) -> None:

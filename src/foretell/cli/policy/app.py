@@ -54,7 +54,9 @@ app = typer.Typer(help="Check and test policy rules, and override denials.", no_
 
 _MAX_LISTED_TARGETS = 5
 
-Folder = Annotated[Path, typer.Argument(help="A folder of rules with their tests and examples.")]
+Directory = Annotated[
+    Path, typer.Argument(help="A directory of rules with their tests and examples.")
+]
 PlanOption = Annotated[str, typer.Option("--plan", metavar="ID", help="The plan's id.")]
 TargetOption = Annotated[
     str,
@@ -68,7 +70,7 @@ Files = Annotated[
     typer.Argument(
         default_factory=find_default_files,
         show_default=DEFAULT_FILE,
-        help="Rules (.rego) or inventory files, or folders of either.",
+        help="Rules (.rego) or inventory files, or directories of either.",
     ),
 ]
 
@@ -127,7 +129,7 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
 
 @app.command("test")
 def run_tests(  # noqa: PLR0913 - a command's options are its parameters
-    folder: Folder,
+    directory: Directory,
     record: Annotated[
         str,
         typer.Option(
@@ -149,7 +151,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
 
     The rule NAME.rego can have two kinds of tests: `test_` rules in NAME_test.rego, and examples.
     An example is a file NAME.CASE.yaml with an `input` and the expected messages (`deny` and
-    `warn`). Exits with 1 if a test fails, or if the folder has no rules or no tests.
+    `warn`). Exits with 1 if a test fails, or if the directory has no rules or no tests.
 
     Examples:
 
@@ -160,33 +162,35 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
     if record:
         require_options(workspace=workspace, deployment=deployment)
         plan = PlanRef(DeploymentRef(workspace, deployment), PlanId(record), target)
-        for path in asyncio.run(_record_examples(folder, rule, Server(server, token), plan)):
+        for path in asyncio.run(_record_examples(directory, rule, Server(server, token), plan)):
             typer.echo(f"saved {path}")
-    files = {str(path.relative_to(folder)): read_text(path) for path in find_policy_files(folder)}
+    files = {
+        str(path.relative_to(directory)): read_text(path) for path in find_policy_files(directory)
+    }
     if not any(name.endswith(RULE_SUFFIX) for name in files):
-        raise InvalidRequest(f"{folder} has no rules (.rego)")
+        raise InvalidRequest(f"{directory} has no rules (.rego)")
     test_count, failure_count = asyncio.run(_run_tests(files))
     if not failure_count and all(map(is_rule_file, files)):
         raise InvalidRequest(
-            f"{folder} has no tests: for the rule NAME.rego, add `test_` rules in NAME_test.rego, "
-            "or an example NAME.CASE.yaml"
+            f"{directory} has no tests: for the rule NAME.rego, add `test_` rules in "
+            "NAME_test.rego, or an example NAME.CASE.yaml"
         )
     typer.echo(f"{test_count - failure_count} of {test_count} passed")
     if failure_count:
         raise CommandExit(EXIT_ERROR)
 
 
-async def _record_examples(folder: Path, rule: str, server: Server, plan: PlanRef) -> list[Path]:
-    names = (str(path.relative_to(folder)) for path in find_policy_files(folder))
+async def _record_examples(directory: Path, rule: str, server: Server, plan: PlanRef) -> list[Path]:
+    names = (str(path.relative_to(directory)) for path in find_policy_files(directory))
     rules = {
-        name: read_text(folder / name)
+        name: read_text(directory / name)
         for name in names
         if is_rule_file(name) and rule in ("", name, name.removesuffix(RULE_SUFFIX))
     }
     if not rules:
         missing = f"rule {rule!r}" if rule else "rules (.rego)"
-        raise InvalidRequest(f"{folder} has no {missing}")
-    return await record_examples(_make_opa(), folder, rules, fetch_policy_inputs(server, plan))
+        raise InvalidRequest(f"{directory} has no {missing}")
+    return await record_examples(_make_opa(), directory, rules, fetch_policy_inputs(server, plan))
 
 
 async def _run_tests(files: Mapping[str, str]) -> tuple[int, int]:
@@ -319,22 +323,22 @@ async def _send_override(
 
 
 def _read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
-    """Return one policy per folder for the Rego files that don't belong to an inventory.
+    """Return one policy per directory for the Rego files that don't belong to an inventory.
 
     These policies have no selector, so they apply to all targets.
     """
     files = [file for path in paths for file in _find_standalone_rules(path)]
-    rules_by_folder: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
+    rules_by_directory: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
     for file in files:
-        rules_by_folder[file.parent].append(PolicyRule(file.name, read_text(file)))
+        rules_by_directory[file.parent].append(PolicyRule(file.name, read_text(file)))
     return [
-        Policy(id="", name=str(folder), rules=tuple(rules))
-        for folder, rules in rules_by_folder.items()
+        Policy(id="", name=str(directory), rules=tuple(rules))
+        for directory, rules in rules_by_directory.items()
     ]
 
 
 def read_inventory(paths: Sequence[Path], *, discovers: bool = False) -> Inventory:
-    """Read the inventory from the paths that aren't rules or folders of rules."""
+    """Read the inventory from the paths that aren't rules or directories of rules."""
     inventory_paths = [path for path in paths if not _find_standalone_rules(path)]
     if not inventory_paths:
         return Inventory()
@@ -343,7 +347,7 @@ def read_inventory(paths: Sequence[Path], *, discovers: bool = False) -> Invento
 
 
 def _find_standalone_rules(path: Path) -> list[Path]:
-    """Return the Rego files at `path`. A folder with an inventory has no standalone rules."""
+    """Return the Rego files at `path`. A directory with an inventory has no standalone rules."""
     if path.suffix == RULE_SUFFIX:
         return [path]
     if not path.is_dir() or has_inventory(path):
@@ -351,16 +355,16 @@ def _find_standalone_rules(path: Path) -> list[Path]:
     return [file for file in find_policy_files(path) if is_rule_file(file.name)]
 
 
-def find_policy_files(folder: Path) -> list[Path]:
-    """Return the rules, tests and examples in a folder and its subfolders, except hidden files."""
-    if not folder.is_dir():
-        raise InvalidRequest(f"{folder} is not a folder")
+def find_policy_files(directory: Path) -> list[Path]:
+    """Return the rules, tests and examples below a directory, except hidden files."""
+    if not directory.is_dir():
+        raise InvalidRequest(f"{directory} is not a directory")
     suffixes = (RULE_SUFFIX, *EXAMPLE_SUFFIXES)
     return sorted(
         path
-        for path in folder.rglob("*")
+        for path in directory.rglob("*")
         if path.suffix in suffixes and path.is_file()
-        if not any(part.startswith(".") for part in path.relative_to(folder).parts)
+        if not any(part.startswith(".") for part in path.relative_to(directory).parts)
     )
 
 

@@ -106,12 +106,13 @@ async def _read_input(
 
 
 async def record_examples(
-    opa: Opa, folder: Path, rules: Mapping[str, str], inputs: AsyncIterator[PolicyInput]
+    opa: Opa, directory: Path, rules: Mapping[str, str], inputs: AsyncIterator[PolicyInput]
 ) -> list[Path]:
     """Write a test case ("example") for each rule and each input, and return the new files.
 
-    `rules` maps paths in `folder` to Rego source. Each test case expects the denials and warnings
-    that the rule produces now. Raises InvalidRequest if a file already exists or a rule fails.
+    `rules` maps paths in `directory` to Rego source. Each test case expects the denials and
+    warnings that the rule produces now. Raises InvalidRequest if a file already exists or a rule
+    fails.
     """
     new_files = []
     stem_counts: Counter[str] = Counter()
@@ -123,7 +124,7 @@ async def record_examples(
         if stem_counts[stem] > 1:  # "a.b" and "a-b" get the same file name
             stem = f"{stem}_{stem_counts[stem]}"
         for name, rego in rules.items():
-            path = folder / f"{name.removesuffix('.rego')}.{stem}.yaml"
+            path = directory / f"{name.removesuffix('.rego')}.{stem}.yaml"
             if path.exists():
                 raise InvalidRequest(f"{path} already exists: remove it to record it again")
             path.write_text(await _make_example(opa, name, rego, policy_input), encoding="utf-8")
@@ -146,7 +147,7 @@ async def _make_example(opa: Opa, name: str, rego: str, policy_input: PolicyInpu
 
 
 async def write_policy_inputs(
-    plans: Iterable[PlanReport], invocations: Mapping[InvocationId, Invocation], folder: Path
+    plans: Iterable[PlanReport], invocations: Mapping[InvocationId, Invocation], directory: Path
 ) -> None:
     """Write each invocation's policy input to a YAML file for `foretell policy test`."""
     written: set[Path] = set()
@@ -160,9 +161,11 @@ async def write_policy_inputs(
                 typer.echo(f"warning: {policy_input.target_name}: {policy_input.error}", err=True)
                 continue
             name = f"{plan.deployment_slug}-{policy_input.file_stem}"
-            if folder / f"{name}.yaml" in written:  # "a.b" and "a-b" get the same file name
+            if directory / f"{name}.yaml" in written:  # "a.b" and "a-b" get the same file name
                 name = f"{name}-{len(written)}"
-            path = folder / f"{name}.yaml"
+            path = directory / f"{name}.yaml"
             path.write_text(dump({"input": policy_input.document}), encoding="utf-8")
             written.add(path)
-    typer.echo(f"wrote the policy input to {folder} ({pluralize(len(written), 'file')})", err=True)
+    typer.echo(
+        f"wrote the policy input to {directory} ({pluralize(len(written), 'file')})", err=True
+    )

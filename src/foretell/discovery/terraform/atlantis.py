@@ -51,21 +51,21 @@ class AtlantisProject:
     options: tuple[tuple[str, str], ...]
     other_settings: tuple[str, ...] = ()
 
-    def make_variant(self, folder: str, revision: RevisionTree) -> StackVariant:
-        """Return how Atlantis plans this project, which is in `folder`."""
+    def make_variant(self, directory: str, revision: RevisionTree) -> StackVariant:
+        """Return how Atlantis plans this project, which is in `directory`."""
         var_files, backend_files = [], []
         values, backend_values = {}, {}
         for option, argument in self.options:
             name, has_value, value = argument.partition("=")
             if option == "var-file":
-                var_files.append(join(folder, argument))
+                var_files.append(join(directory, argument))
             elif option == "var":
                 values[name] = value
             elif not has_value:
-                backend_files.append(join(folder, argument))
+                backend_files.append(join(directory, argument))
             elif not read_secret_reference({name: value}):  # no backend has such a setting
                 backend_values[name] = value
-        own_file = join(folder, f"env/{self.workspace}.tfvars")  # Atlantis always passes it
+        own_file = join(directory, f"env/{self.workspace}.tfvars")  # Atlantis always passes it
         if own_file in revision.files and own_file not in var_files:
             var_files.append(own_file)
         files = tuple(var_files), tuple(backend_files)
@@ -88,7 +88,7 @@ class AtlantisProject:
 
 
 def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProject]], str]:
-    """Return the projects by folder, or else why the file is invalid."""
+    """Return the projects by directory, or else why the file is invalid."""
     content = revision.read(ATLANTIS_FILE) or revision.read("atlantis.yml") or b""
     projects = defaultdict(list)
     try:
@@ -110,7 +110,7 @@ def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProjec
 
 
 def _name_project(project: _Project, projects: list[_Project]) -> str:
-    """Return what tells a project from the others in its folder: usually its workspace."""
+    """Return what tells a project from the others in its directory: usually its workspace."""
     twins = [x for x in projects if (x.dir, x.workspace) == (project.dir, project.workspace)]
     if len(twins) > 1:
         return project.name or str(twins.index(project))

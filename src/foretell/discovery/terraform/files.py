@@ -46,17 +46,17 @@ class StackFile:
 def find_stack_files(
     files: RepositoryFiles, modules: Collection[str]
 ) -> dict[str, list[StackFile]]:
-    """Return the files of each root module: those in its folder, and those next to it."""
+    """Return the files of each root module: those in its directory, and those next to it."""
     modules_below = defaultdict(list)
     for module in sorted(modules):
-        for folder in list_parents(module):
-            modules_below[folder].append(module)
+        for directory in list_parents(module):
+            modules_below[directory].append(module)
     found = defaultdict(list)
     for path in sorted(files.files):
         is_input = path.endswith(VAR_FILE_SUFFIXES) or _is_backend_file(files, path)
         if not is_input or is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)):
             continue
-        # The file belongs to the nearest folder that is a root module, or has some below it.
+        # The file belongs to the nearest directory that is a root module, or has some below it.
         homes = (item for item in list_parents(path) if item in modules or item in modules_below)
         home = next(homes, None)
         if home is None or _is_used_otherwise(files, path, home):
@@ -82,10 +82,10 @@ def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
 
 
 def _is_used_otherwise(files: RepositoryFiles, path: str, home: str) -> bool:
-    """Return whether a file is in the folder of another module, or Terraform loads it anyway."""
-    folder, name = posixpath.split(path)
-    has_code = any(file.endswith(CONFIGURATION_SUFFIXES) for file in files.list_children(folder))
-    return has_code and (folder != home or bool(AUTO_VAR_FILE.search(name)))
+    """Return whether a file is in the directory of another module, or Terraform loads it anyway."""
+    directory, name = posixpath.split(path)
+    has_code = any(file.endswith(CONFIGURATION_SUFFIXES) for file in files.list_children(directory))
+    return has_code and (directory != home or bool(AUTO_VAR_FILE.search(name)))
 
 
 def _is_backend_file(files: RepositoryFiles, path: str) -> bool:

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from foretell.discovery.names import is_stage
+from foretell.discovery.terraform.directories import StackDirectories, is_automatic
 from foretell.discovery.terraform.files import StackFile, find_stack_files, list_assigned
-from foretell.discovery.terraform.folders import StackFolders, is_automatic
 from foretell.discovery.terraform.variants import STATE_KEYS, StackVariant
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
@@ -21,17 +21,17 @@ class VariantGuesser:
     """Guesses for the root modules `modules`. It ignores the files that match `exclude`."""
 
     def __init__(
-        self, folders: StackFolders, modules: Collection[str], exclude: Sequence[str]
+        self, directories: StackDirectories, modules: Collection[str], exclude: Sequence[str]
     ) -> None:
-        self._folders, self._files, self._exclude = folders, folders.files, exclude
-        self._stack_files = find_stack_files(folders.files, modules) if modules else {}
+        self._directories, self._files, self._exclude = directories, directories.files, exclude
+        self._stack_files = find_stack_files(directories.files, modules) if modules else {}
 
-    def guess(self, folder: str, revision: int, workspaces: Sequence[str]) -> list[StackVariant]:
+    def guess(self, directory: str, revision: int, workspaces: Sequence[str]) -> list[StackVariant]:
         """Return the states of a root module. `workspaces` is empty if they aren't known."""
-        stack_files = self._select_files(folder, revision)
-        variants = self._group_files(folder, stack_files)
+        stack_files = self._select_files(directory, revision)
+        variants = self._group_files(directory, stack_files)
         if not workspaces:
-            variants = self._find_workspaces(folder, revision, variants, stack_files)
+            variants = self._find_workspaces(directory, revision, variants, stack_files)
         elif list(workspaces) != [DEFAULT_WORKSPACE]:
             variants = _assign_workspaces(variants, workspaces, stack_files)
         if len({(x.workspace, x.backend_files) for x in variants}) == len(variants):
@@ -39,24 +39,24 @@ class VariantGuesser:
         ambiguity = f"Where does each of {join_names([x.name for x in variants])} have its state?"
         return [variant.add_ambiguity(ambiguity, STATE_KEYS) for variant in variants]
 
-    def _select_files(self, folder: str, revision: int) -> list[StackFile]:
-        has_backend = self._folders.has_backend(folder, revision)
+    def _select_files(self, directory: str, revision: int) -> list[StackFile]:
+        has_backend = self._directories.has_backend(directory, revision)
         selected = []
-        for file in self._stack_files.get(folder, ()):
+        for file in self._stack_files.get(directory, ()):
             exists = file.path in self._files.revisions[revision].files
             can_be_used = has_backend or not file.is_backend
             if exists and can_be_used and not matches_any(file.path, self._exclude):
                 selected.append(file)
         return selected
 
-    def _group_files(self, folder: str, stack_files: Sequence[StackFile]) -> list[StackVariant]:
-        """Return a variant for each environment that has files, or else one for the folder."""
+    def _group_files(self, directory: str, stack_files: Sequence[StackFile]) -> list[StackVariant]:
+        """Return a variant for each environment that has files, or else one for the directory."""
         names = sorted({file.name for file in stack_files} - {""})
         variants = [_make_variant(name, stack_files) for name in names or [""]]
         files_by_name = {name: [x for x in stack_files if x.name == name] for name in names}
         unclear_paths = []
         for name, files in files_by_name.items():
-            if not self._is_clear(folder, name, files_by_name):
+            if not self._is_clear(directory, name, files_by_name):
                 unclear_paths += [file.path for file in files]
         if not unclear_paths:
             return variants
@@ -64,7 +64,7 @@ class VariantGuesser:
         return [variant.add_ambiguity(ambiguity, ("varFiles",)) for variant in variants]
 
     def _is_clear(
-        self, folder: str, name: str, files_by_name: Mapping[str, Sequence[StackFile]]
+        self, directory: str, name: str, files_by_name: Mapping[str, Sequence[StackFile]]
     ) -> bool:
         """Return whether a name is that of an environment which has all of its files."""
         own_files, other_names = files_by_name[name], files_by_name.keys() - {name}
@@ -77,7 +77,7 @@ class VariantGuesser:
             return has_backend and (has_variables or not needs_variables)
         assigned = list_assigned(self._files, (file.path for file in own_files))
         if not other_names:  # a file that overrides `terraform.tfvars` may be optional
-            automatic = filter(is_automatic, self._files.list_children(folder))
+            automatic = filter(is_automatic, self._files.list_children(directory))
             return assigned.isdisjoint(list_assigned(self._files, automatic))
         if any(other.startswith(f"{name}-") for other in other_names):
             return False  # `prod` may be a layer below `prod-eu`
@@ -86,23 +86,27 @@ class VariantGuesser:
         return is_stage(name) or not assigned.isdisjoint(assigned_by_others)
 
     def _find_workspaces(
-        self, folder: str, revision: int, variants: list[StackVariant], files: Sequence[StackFile]
+        self,
+        directory: str,
+        revision: int,
+        variants: list[StackVariant],
+        files: Sequence[StackFile],
     ) -> list[StackVariant]:
         """Give the variants their workspaces, or an ambiguity if the code doesn't tell.
 
         A workspace that the base's code names still exists if the change stops naming it.
         """
-        old_use = self._read_workspaces(folder, self._folders.list_revisions(folder)[0])
+        old_use = self._read_workspaces(directory, self._directories.list_revisions(directory)[0])
         if old_use is None:
             return variants  # the code doesn't use `terraform.workspace`
-        new_use = self._read_workspaces(folder, revision) or old_use
+        new_use = self._read_workspaces(directory, revision) or old_use
         workspaces = old_use.names | new_use.names
         known = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
         ambiguity = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
         unclear = [variant.add_ambiguity(ambiguity, ("workspace",)) for variant in variants]
 
         # Without files for environments, only the code can name the workspaces.
-        if not self._has_files_by_environment(folder):
+        if not self._has_files_by_environment(directory):
             assigned = _assign_workspaces(variants, sorted(workspaces), files)
             if old_use.are_all:
                 return assigned
@@ -122,19 +126,19 @@ class VariantGuesser:
             return unclear
         return [replace(variant, workspace=variant.name) for variant in variants]
 
-    def _read_workspaces(self, folder: str, revision: int) -> WorkspaceUse | None:
+    def _read_workspaces(self, directory: str, revision: int) -> WorkspaceUse | None:
         """A called module's names don't count, because other stacks call it too."""
-        code = self._folders.read_code(folder, revision)
+        code = self._directories.read_code(directory, revision)
         if use := find_workspace_use(code):
             return use
-        for module in self._folders.find_modules(folder, revision):
-            if find_workspace_use(self._folders.read_code(module, revision)):
+        for module in self._directories.find_modules(directory, revision):
+            if find_workspace_use(self._directories.read_code(module, revision)):
                 return WorkspaceUse()
         has_prefix = any("workspace_key_prefix" in text for text in code.values())
-        return WorkspaceUse() if has_prefix and self._has_files_by_environment(folder) else None
+        return WorkspaceUse() if has_prefix and self._has_files_by_environment(directory) else None
 
-    def _has_files_by_environment(self, folder: str) -> bool:
-        return any(file.name for file in self._stack_files.get(folder, ()))
+    def _has_files_by_environment(self, directory: str) -> bool:
+        return any(file.name for file in self._stack_files.get(directory, ()))
 
 
 def _make_variant(name: str, stack_files: Sequence[StackFile]) -> StackVariant:

@@ -1,8 +1,8 @@
 """Write stacks as the lines of `discovery.stacks`, for people to correct.
 
 Each option is written as a template, such as `env/{{ environment.name }}.tfvars`. The most common
-template of the repository stands at the top. A folder or an environment repeats an option only if
-it needs another value.
+template of the repository stands at the top. A directory or an environment repeats an option only
+if it needs another value.
 """
 
 import json
@@ -24,18 +24,18 @@ _NO_OPTIONS: Mapping[str, Any] = {
     "backendFiles": [],
     "backendConfig": {},
 }
-_TEMPLATE_FIELDS = ("folder.path", "environment.name", "resource.name", "folder.name")
+_TEMPLATE_FIELDS = ("directory.path", "environment.name", "resource.name", "directory.name")
 
 
-def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> list[str]:
-    """Return the lines below `stacks:`. An ambiguous folder is only a comment."""
-    all_stacks = [stack for stacks in stacks_by_folder.values() for stack in stacks]
+def format_stack_list(stacks_by_directory: Mapping[str, Sequence[FoundStack]]) -> list[str]:
+    """Return the lines below `stacks:`. An ambiguous directory is only a comment."""
+    all_stacks = [stack for stacks in stacks_by_directory.values() for stack in stacks]
     shared = _choose_options(all_stacks, _NO_OPTIONS)
     changed = _list_differences(_NO_OPTIONS, shared)
     lines = [f"{key}: {format_flow(value)}" for key, value in changed.items()]
     lines.append("paths:")
-    for folder, stacks in sorted(stacks_by_folder.items()):
-        line = format_folder_line(folder, stacks, shared)
+    for directory, stacks in sorted(stacks_by_directory.items()):
+        line = format_directory_line(directory, stacks, shared)
         if ambiguities := [entry for stack in stacks for entry in stack.variant.ambiguities]:
             ambiguity = " ".join(ambiguities[0].text.split())
             lines += [f"  # {ambiguity} Correct the next line, and remove its `#`.", f"  # {line}"]
@@ -44,15 +44,17 @@ def format_stack_list(stacks_by_folder: Mapping[str, Sequence[FoundStack]]) -> l
     return lines
 
 
-def format_folder_line(
-    folder: str, stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
+def format_directory_line(
+    directory: str, stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
 ) -> str:
-    """Return a folder's line, such as `db: [dev, prod]`. `shared` are the list's own options."""
-    return f"{format_flow(folder or '.')}: {format_flow(describe_folder(stacks, shared))}"
+    """Return a directory's line, such as `db: [dev, prod]`. `shared` are the list's own options."""
+    return f"{format_flow(directory or '.')}: {format_flow(describe_directory(stacks, shared))}"
 
 
-def describe_folder(stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS) -> Any:
-    """Return the value of a folder's line."""
+def describe_directory(
+    stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
+) -> Any:
+    """Return the value of a directory's line."""
     options = _choose_options(stacks, shared)
     environments: list[Any] = []
     for stack in stacks:
@@ -63,9 +65,9 @@ def describe_folder(stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _N
 
 
 def _label(stack: FoundStack) -> str:
-    """The resource is left out if the folder's path has it."""
+    """The resource is left out if the directory's path has it."""
     environment, resource = stack.names.environment or UNNAMED_ENVIRONMENT, stack.names.cluster
-    in_path = (read(stack.folder).cluster for read in (read_stack_names, read_unit_names))
+    in_path = (read(stack.directory).cluster for read in (read_stack_names, read_unit_names))
     is_in_path = not resource or resource in in_path
     return environment if is_in_path else f"{environment}/{resource}"
 
@@ -87,12 +89,14 @@ def _list_spellings(stack: FoundStack, key: str) -> list[Any]:
     variant = stack.variant
     value = {
         "workspace": variant.workspace,
-        "varFiles": [format_listed_path(stack.folder, path) for path in variant.var_files],
+        "varFiles": [format_listed_path(stack.directory, path) for path in variant.var_files],
         "vars": dict(variant.values),
-        "backendFiles": [format_listed_path(stack.folder, path) for path in variant.backend_files],
+        "backendFiles": [
+            format_listed_path(stack.directory, path) for path in variant.backend_files
+        ],
         "backendConfig": dict(variant.backend_values),
     }[key]
-    variables = make_template_variables(stack.folder, stack.names)
+    variables = make_template_variables(stack.directory, stack.names)
     fields_by_text = {}
     for field in reversed(_TEMPLATE_FIELDS):
         variable, attribute = field.split(".")
@@ -113,10 +117,10 @@ def _insert_fields(value: Any, fields_by_text: Mapping[str, str]) -> Any:
     return map_strings(value, lambda text: word.sub(format_field, text))
 
 
-def format_listed_path(folder: str, path: str) -> str:
-    """Return a file as a list names it: from its folder, or else from the top."""
-    is_inside = not folder or path.startswith(f"{folder}/")
-    return path.removeprefix(f"{folder}/") if is_inside else f"/{path}"
+def format_listed_path(directory: str, path: str) -> str:
+    """Return a file as a list names it: from its directory, or else from the top."""
+    is_inside = not directory or path.startswith(f"{directory}/")
+    return path.removeprefix(f"{directory}/") if is_inside else f"/{path}"
 
 
 def _list_differences(inherited: Mapping[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:

@@ -8,10 +8,11 @@ from typing import Any
 import msgspec
 
 from foretell.discovery.names import PathNames, make_slug
-from foretell.discovery.terraform.folders import StackFolders
+from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.variants import STATE_KEYS, FoundStack, StackVariant
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import (
+    OLD_DIRECTORY_VARIABLE,
     StackEnvironmentModel,
     StackListModel,
     StackOptionsModel,
@@ -25,7 +26,7 @@ from foretell.text.paths import join
 from foretell.text.wording import join_names
 
 UNNAMED_ENVIRONMENT = "default"
-"""In a list, this stands for the environment that the folder's path names, if any."""
+"""In a list, this stands for the environment that the directory's path names, if any."""
 
 
 class _Options(msgspec.Struct, rename="camel"):
@@ -39,38 +40,38 @@ class _Options(msgspec.Struct, rename="camel"):
 
 
 class StackList:
-    """The list of one revision. `entries` has the line of each folder, with globs expanded."""
+    """The list of one revision. `entries` has the line of each directory, with globs expanded."""
 
-    def __init__(self, model: StackListModel, folders: StackFolders) -> None:
-        self._model, self._folders = model, folders
+    def __init__(self, model: StackListModel, directories: StackDirectories) -> None:
+        self._model, self._directories = model, directories
         self.entries: dict[str, StackPathModel] = {}
         self.unused_patterns: list[str] = []
-        # A folder's own line wins over a glob, wherever it stands.
+        # A directory's own line wins over a glob, wherever it stands.
         lines = model.paths or {}
         for pattern in sorted(lines, key=lambda pattern: not has_wildcard(pattern)):
-            matches = sorted(folders.files.expand([pattern]))
+            matches = sorted(directories.files.expand([pattern]))
             if has_wildcard(pattern):
-                matches = [folder for folder in matches if folder in folders.usual]
-            matches = [folder for folder in matches if folders.list_revisions(folder)]
+                matches = [directory for directory in matches if directory in directories.usual]
+            matches = [directory for directory in matches if directories.list_revisions(directory)]
             self.entries |= dict.fromkeys(matches, lines[pattern])
             if not matches:
                 self.unused_patterns.append(pattern)
 
-    def list_stacks(self, folder: str) -> list[FoundStack]:
-        """Return a stack for each environment of a folder. Raises InvalidRequest."""
-        entry = self.entries.get(folder)
+    def list_stacks(self, directory: str) -> list[FoundStack]:
+        """Return a stack for each environment of a directory. Raises InvalidRequest."""
+        entry = self.entries.get(directory)
         if entry is None:
             return []
-        stacks = [self._make_stack(folder, entry, item) for item in entry.environments]
+        stacks = [self._make_stack(directory, entry, item) for item in entry.environments]
         # A unit chooses its own backend, for example by a variable in `env`.
-        if self._folders.is_unit(folder) or not self._may_share_state(stacks):
+        if self._directories.is_unit(directory) or not self._may_share_state(stacks):
             return stacks
         names = join_names([item.name for item in entry.environments])
         ambiguity = f"Where does each of {names} have its state?"
         return [replace(x, variant=x.variant.add_ambiguity(ambiguity, STATE_KEYS)) for x in stacks]
 
     def _may_share_state(self, stacks: list[FoundStack]) -> bool:
-        """Return whether the list seems to give several environments of a folder the same state.
+        """Return whether the list seems to give several environments of a directory the same state.
 
         If variables choose the state instead, a team says so with `workspace: default`.
         """
@@ -78,30 +79,32 @@ class StackList:
         return len({variant.state for variant in variants}) < len(variants)
 
     def _make_stack(
-        self, folder: str, entry: StackPathModel, environment: StackEnvironmentModel
+        self, directory: str, entry: StackPathModel, environment: StackEnvironmentModel
     ) -> FoundStack:
-        names = _name_target(self._folders.read_names(folder), environment.name)
+        names = _name_target(self._directories.read_names(directory), environment.name)
         templates = merge_config(*map(_dump_options, (self._model, entry, environment)))
-        location = f"discovery.stacks, for {folder or '.'} in {environment.name}"
-        options = _render_options(templates, make_template_variables(folder, names), location)
+        location = f"discovery.stacks, for {directory or '.'} in {environment.name}"
+        options = _render_options(templates, make_template_variables(directory, names), location)
         variant = StackVariant(
             environment.name,
             options.workspace or None,
-            _resolve_paths(folder, options.var_files),
-            _resolve_paths(folder, options.backend_files),
+            _resolve_paths(directory, options.var_files),
+            _resolve_paths(directory, options.backend_files),
             options.backend_config,
             {name: _format_value(value) for name, value in options.vars.items()},
             is_guess=False,
         )
-        return FoundStack(folder, names, variant)
+        return FoundStack(directory, names, variant)
 
 
-def make_template_variables(folder: str, names: PathNames) -> dict[str, dict[str, str]]:
+def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[str, str]]:
     """Return what the templates of a list can use."""
+    location = {"path": directory or ".", "name": posixpath.basename(directory)}
     return {
         "environment": {"name": names.environment or UNNAMED_ENVIRONMENT},
         "resource": {"name": names.cluster},
-        "folder": {"path": folder or ".", "name": posixpath.basename(folder)},
+        "directory": location,
+        OLD_DIRECTORY_VARIABLE: location,
         "deployment": {"name": make_slug(names.deployment)},
     }
 
@@ -135,9 +138,9 @@ def _render_options(
     return options
 
 
-def _resolve_paths(folder: str, names: Iterable[str]) -> tuple[str, ...]:
+def _resolve_paths(directory: str, names: Iterable[str]) -> tuple[str, ...]:
     """A name that starts with a slash starts at the top of the repository. "" is left out."""
-    return tuple(join(folder, name).lstrip("/") for name in names if name)
+    return tuple(join(directory, name).lstrip("/") for name in names if name)
 
 
 def _format_value(value: object) -> str:

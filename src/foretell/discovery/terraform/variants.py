@@ -43,7 +43,7 @@ class StackVariant:
 
     @property
     def state(self) -> tuple[object, ...]:
-        """A value that is equal for two variants of a folder if they choose the same state."""
+        """A value that is equal for two variants of a directory if they choose the same state."""
         backend_values = repr(sorted(self.backend_values.items()))
         return self.workspace or DEFAULT_WORKSPACE, self.backend_files, backend_values
 
@@ -51,11 +51,11 @@ class StackVariant:
         """Return the variant with one more ambiguity."""
         return replace(self, ambiguities=(*self.ambiguities, StackAmbiguity(ambiguity, keys)))
 
-    def describe(self, folder: str) -> dict[str, Any]:
-        """Return the variant's part of a resource's config. Paths are relative to `folder`."""
+    def describe(self, directory: str) -> dict[str, Any]:
+        """Return the variant's part of a resource's config. Paths are relative to `directory`."""
 
         def make_relative(paths: Sequence[str]) -> list[str]:
-            return [posixpath.relpath(f"/{path}", f"/{folder}") for path in paths]
+            return [posixpath.relpath(f"/{path}", f"/{directory}") for path in paths]
 
         return {
             "files": make_relative(self.var_files),
@@ -69,11 +69,12 @@ class StackVariant:
 
 @dataclass(frozen=True, slots=True)
 class FoundStack:
-    """A variant of the root module or unit in `folder`, and the names of its target.
+    """A variant of the root module or unit in `directory`, and the names of its target.
 
-    `names` has a resource only if the folder needs one to tell stacks apart, or its path has one.
+    `names` has a resource only if the directory needs one to tell stacks apart, or its path has
+    one.
     """
 
-    folder: str
+    directory: str
     names: PathNames
     variant: StackVariant

@@ -29,8 +29,8 @@ async def fetch_checkout(
         url = tools.secrets.resolve(checkout.url)
         with mask_errors(url.secrets):
             for sha in (*(checkout.merges_into or ()), checkout.revision):
-                folder = await provider.fetch(url.value, sha)
-            return await provider.merge(replace(checkout, repository=str(folder)))
+                directory = await provider.fetch(url.value, sha)
+            return await provider.merge(replace(checkout, repository=str(directory)))
 
     return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
 

@@ -107,8 +107,8 @@ class CoverageCalculator:
     """Computes the coverage of changed files, given the finished plans.
 
     `all_inputs` has all deployments of the repository, including those without a plan.
-    `inventory_paths` has the inventory's file or folder in each revision. The methods parse files
-    of the repository, so a server calls them in its sandbox.
+    `inventory_paths` has the inventory's file or directory in each revision. The methods parse
+    files of the repository, so a server calls them in its sandbox.
     """
 
     def __init__(
@@ -201,14 +201,15 @@ class CoverageCalculator:
     def _is_configuration(self, path: str) -> bool:
         """Return whether a file is a rule, or an inventory file.
 
-        An inventory's folder may also have charts, so only files without a tool around them count.
+        An inventory's directory may also have charts, so only files without a tool around them
+        count.
         """
         if path.endswith(".rego") or path in self._inventory_paths:
             return True
-        is_in_folder = any(
+        is_in_directory = any(
             root == "." or path.startswith(f"{root}/") for root in self._inventory_paths
         )
-        return is_in_folder and classify_file(path, self._files) in (
+        return is_in_directory and classify_file(path, self._files) in (
             InputType.YAML,
             InputType.VALUES,
         )

@@ -31,22 +31,24 @@ class ComparedCheckouts:
     def read(self, path: str) -> tuple[str, str]:
         return _read_start(self._base, path), _read_start(self._head, path)
 
-    def list_names(self, folder: str) -> Sequence[str]:
-        if folder not in self._names:
+    def list_names(self, directory: str) -> Sequence[str]:
+        if directory not in self._names:
             names = set[str]()
             for root in (self._base, self._head):
                 with suppress(AgentRejected, OSError):
-                    names.update(os.listdir(safe_join(root, folder)))
-            self._names[folder] = sorted(names)
-        return self._names[folder]
+                    names.update(os.listdir(safe_join(root, directory)))
+            self._names[directory] = sorted(names)
+        return self._names[directory]
 
     def name_renderer(self, file_name: str) -> str:
         return self._name_renderer(file_name)
 
     def is_submodule(self, path: str) -> bool:
-        # A checkout has an empty folder in its place.
-        folders = (root / path for root in (self._base, self._head))
-        return any(os.path.isdir(folder) and not os.listdir(folder) for folder in folders)
+        # A checkout has an empty directory in its place.
+        directories = (root / path for root in (self._base, self._head))
+        return any(
+            os.path.isdir(directory) and not os.listdir(directory) for directory in directories
+        )
 
     def is_referenced(self, path: str) -> bool:
         for file in list_entries(self._head, ""):

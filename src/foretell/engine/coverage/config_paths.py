@@ -28,7 +28,7 @@ _MAX_MODULES = 200
 
 @dataclass(slots=True)
 class ConfigPaths:
-    """The files and folders that a config names.
+    """The files and directories that a config names.
 
     `patterns` are uncertain: they have a `*` for an unknown value, or may be paths of another
     repository.
@@ -47,7 +47,7 @@ class ConfigPaths:
                 self.patterns.add(path)
 
     def contains(self, path: str) -> bool:
-        """Return whether the config names the file, or a folder around it."""
+        """Return whether the config names the file, or a directory around it."""
         return not self.paths.isdisjoint((path, *list_parents(path)))
 
     def may_contain(self, path: str) -> bool:
@@ -84,26 +84,26 @@ def find_config_paths(
     paths.add((path.strip() for text in declared for path in text.split(",")), is_certain=True)
     repository = config.get("repository")
     if agent.type in _TERRAFORM_AGENTS and isinstance(repository, Mapping):
-        folder, is_local = _join(str(repository.get("path", ""))), repository.get("url") == "."
-        var_files = (_join(folder, name) for name in find_strings(config.get("varFiles")))
-        paths.add((*var_files, *_list_module_files(folder, files)), is_certain=is_local)
-        paths.add([folder] if "*" in folder else [], is_certain=False)
+        directory, is_local = _join(str(repository.get("path", ""))), repository.get("url") == "."
+        var_files = (_join(directory, name) for name in find_strings(config.get("varFiles")))
+        paths.add((*var_files, *_list_module_files(directory, files)), is_certain=is_local)
+        paths.add([directory] if "*" in directory else [], is_certain=False)
     else:
         # `url: .` names the repository, and not all of its files.
-        uses_top_folder = "." in (config.get("path"), config.get("chart"))
-        texts = [text for text in find_strings(config) if uses_top_folder or _join(text)]
+        uses_top_directory = "." in (config.get("path"), config.get("chart"))
+        texts = [text for text in find_strings(config) if uses_top_directory or _join(text)]
         paths.add((text for text in texts if "\n" not in text), is_certain="repoURL" not in config)
         paths.add(_APPLICATION_PATH.findall("\n".join(texts)), is_certain=False)
     return paths
 
 
 def list_required_paths(side: Side) -> list[str]:
-    """Return the chart, folder and values files of a config. An unknown value becomes `*`."""
+    """Return the chart, directory and values files of a config. An unknown value becomes `*`."""
     variables = side.build_template_variables()
     config = map_strings(side.agent_config, lambda text: _substitute(text, variables))
     paths = [get_field(config, *key.split(".")) for key in _PATH_KEYS]
-    folder = str(get_field(config, "repository", "path") or "")
-    var_files = (_join(folder, name) for name in find_strings(config.get("varFiles")))
+    directory = str(get_field(config, "repository", "path") or "")
+    var_files = (_join(directory, name) for name in find_strings(config.get("varFiles")))
     return [*map(_join, find_strings(paths)), *var_files]
 
 
@@ -125,14 +125,14 @@ def _list_module_files(root_module: str, files: ComparedFiles) -> Iterator[str]:
     """Yield the files of a Terraform module and of its local modules, and those that they name."""
     pending, visited = [root_module], set[str]()
     while pending and len(visited) < _MAX_MODULES:
-        if (folder := pending.pop()) in visited:
+        if (directory := pending.pop()) in visited:
             continue
-        visited.add(folder)
-        for name in filter(_MODULE_FILE.fullmatch, files.list_names(folder)):
-            yield _join(folder, name)
-            code = "\n".join(files.read(_join(folder, name)))
-            pending += (_join(folder, source) for source in _LOCAL_MODULE.findall(code))
-            yield from (_join(folder, path) for path in _FILE_CALL.findall(code))
+        visited.add(directory)
+        for name in filter(_MODULE_FILE.fullmatch, files.list_names(directory)):
+            yield _join(directory, name)
+            code = "\n".join(files.read(_join(directory, name)))
+            pending += (_join(directory, source) for source in _LOCAL_MODULE.findall(code))
+            yield from (_join(directory, path) for path in _FILE_CALL.findall(code))
 
 
 def _join(*parts: str) -> str:

@@ -11,13 +11,13 @@ from foretell.text.versions import VERSION
 
 
 class ComparedFiles(Protocol):
-    """The files of the base and the head. Paths are relative to the top folder, which is ""."""
+    """The files of the base and the head. Paths are relative to the top directory, which is ""."""
 
     def read(self, path: str) -> tuple[str, str]:
         """Return the start of a file in the base and in the head, each "" if it's missing."""
 
-    def list_names(self, folder: str) -> Sequence[str]:
-        """Return the names in a folder of either revision."""
+    def list_names(self, directory: str) -> Sequence[str]:
+        """Return the names in a directory of either revision."""
 
     def is_submodule(self, path: str) -> bool:
         """Return whether a changed path is a git submodule in either revision."""
@@ -82,7 +82,7 @@ _TOOL_FILES = tuple(
         (InputType.OTHER_TOOL, r"Pulumi.*\.ya?ml|cdk\.json|cdktf\.json|cdk8s\.yaml"),
     )
 )
-"""The files of each tool. They also mark a folder as one that the tool reads."""
+"""The files of each tool. They also mark a directory as one that the tool reads."""
 
 _TEST_OR_EDITOR_FILE = re.compile(
     r"""(?:.*/)?(?: \.(?:devcontainer|vscode|idea|renovate) | node_modules
@@ -90,17 +90,17 @@ _TEST_OR_EDITOR_FILE = re.compile(
       | (?:tests|docs?/(?:.*/)?(?:examples?|samples?))/.*""",
     re.VERBOSE,
 )
-_CHART_TEST_FOLDERS = ("ci", "test", "tests", "unittest", "unittests")
+_CHART_TEST_DIRECTORIES = ("ci", "test", "tests", "unittest", "unittests")
 _DOCS_OR_CI_FILE = re.compile(
     r"(?:docs?|(?:.*/)?\.(?:github|gitlab|gitea|forgejo|circleci|buildkite|woodpecker))/.*"
 )
-"""Such a folder has unrelated YAML files, but it can also have a chart that is deployed."""
+"""Such a directory has unrelated YAML files, but it can also have a chart that is deployed."""
 _HIDDEN_SETTINGS = re.compile(
     r"""\.(?!argocd-source)[^./]*\.ya?ml
       | (?:.*/)?\.(?!helmignore)[^./]*(?:\.(?!ya?ml)\w+)?""",
     re.VERBOSE,
 )
-"""Most hidden files are settings of development tools. YAML in a subfolder may be a deployer's."""
+"""Most hidden files configure development tools. YAML in a subdirectory may be a deployer's."""
 _NO_INPUT_NAME = re.compile(
     r""".*\.(?:md|mdx|rst|adoc|png|jpe?g|gif|svg|ico|pdf|drawio|example|sample)
       | .*\.(?:md|rst)\.gotmpl
@@ -229,9 +229,9 @@ def _is_chart_index(path: str, files: ComparedFiles) -> bool:
 
 
 def _is_chart_test(path: str, files: ComparedFiles) -> bool:
-    """Return whether a file is in a chart's folder for helm-unittest or chart-testing."""
+    """Return whether a file is in a chart's directory for helm-unittest or chart-testing."""
     return any(
-        name in _CHART_TEST_FOLDERS and "Chart.yaml" in files.list_names(chart)
+        name in _CHART_TEST_DIRECTORIES and "Chart.yaml" in files.list_names(chart)
         for chart, name in map(posixpath.split, list_parents(path))
     )
 
@@ -242,14 +242,14 @@ def _classify_name(name: str, files: ComparedFiles) -> str | None:
 
 
 def _find_tool_nearby(path: str, files: ComparedFiles) -> str | None:
-    """Return the tool of the nearest folder around `path` that has a tool's files.
+    """Return the tool of the nearest directory around `path` that has a tool's files.
 
-    The top folder doesn't count, because it has everything else too.
+    The top directory doesn't count, because it has everything else too.
     """
-    for folder in list_parents(path):
-        names = (name for name in files.list_names(folder) if not _NO_INPUT_NAME.fullmatch(name))
+    for directory in list_parents(path):
+        names = (name for name in files.list_names(directory) if not _NO_INPUT_NAME.fullmatch(name))
         types = (_classify_name(name, files) for name in names)
-        if folder and (input_type := next(filter(None, types), None)):
+        if directory and (input_type := next(filter(None, types), None)):
             return input_type
     return None
 

@@ -171,7 +171,7 @@ _GLOB_REGEXES = {"**/": "(?:[^/]+/)*", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 def _translate_glob(pattern: str) -> str:
     """Return the regular expression of a path pattern.
 
-    A pattern without "/" matches names in any folder. A trailing "/" matches a whole folder.
+    A pattern without "/" matches names in any directory. A trailing "/" matches a whole directory.
     """
     root_pattern = pattern.removeprefix("/") if "/" in pattern else f"**/{pattern}"
     file_pattern = f"{root_pattern}**" if root_pattern.endswith("/") else root_pattern

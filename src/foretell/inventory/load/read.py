@@ -1,6 +1,7 @@
-"""Load an inventory from files, folders or strings."""
+"""Load an inventory from files, directories or strings."""
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -29,12 +30,17 @@ from foretell.inventory.load.check import (
     find_warnings,
 )
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
-from foretell.inventory.load.schema import OLD_STACK_PATHS_KEY, DiscoveryModel, InventoryModel
+from foretell.inventory.load.schema import (
+    OLD_DIRECTORY_VARIABLE,
+    OLD_STACK_PATHS_KEY,
+    DiscoveryModel,
+    InventoryModel,
+)
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.sandbox import Isolation, reject_expensive_input
-from foretell.text.nested import get_map
+from foretell.text.nested import find_strings, get_map
 
 DEFAULT_WORKSPACE = "default"
 _EXTENSIONS = (".yaml", ".yml")
@@ -46,6 +52,7 @@ _AGENT_KEYS = frozenset(
 )
 """The keys of agents' configs that people tend to write elsewhere."""
 _MAX_PROBLEMS = 1_000
+_OLD_VARIABLE = re.compile(rf"(?<![\w./]){OLD_DIRECTORY_VARIABLE}\.(?:name|path)\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +117,9 @@ def add_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventor
 def load_inventory(
     paths: Sequence[Path], *, agents: InstalledAgents | None = None
 ) -> LoadedInventory:
-    """Load YAML files and folders as one inventory.
+    """Load YAML files and directories as one inventory.
 
-    Subfolders are included, hidden ones aren't. With `agents`, the configs of job agents are
+    Subdirectories are included, hidden ones aren't. With `agents`, the configs of job agents are
     checked too. Raises InvalidRequest; its `problems` give the file and line of each error.
     """
     contents = {str(file): read_text(file) for file in find_inventory_files(paths)}
@@ -125,9 +132,9 @@ def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
     return list(dict.fromkeys(file for path in paths for file in _find_yaml_files(path)))
 
 
-def has_inventory(folder: Path) -> bool:
-    """Return whether the folder contains a file that `load_inventory` would read."""
-    return any(_walk_inventory_folder(folder))
+def has_inventory(directory: Path) -> bool:
+    """Return whether the directory contains a file that `load_inventory` would read."""
+    return any(_walk_inventory_directory(directory))
 
 
 def parse_inventory(
@@ -211,6 +218,10 @@ def _find_old_keys(sources: Sequence[SourceFile]) -> Iterator[Problem]:
             path = "discovery", "stacks", OLD_STACK_PATHS_KEY
             yield source.make_problem(path, "this key is deprecated: use `discovery.stacks.paths`")
 
+        if any(map(_OLD_VARIABLE.search, find_strings(get_map(source.value, "discovery")))):
+            message = f"the variable `{OLD_DIRECTORY_VARIABLE}` is deprecated: use `directory`"
+            yield source.make_problem(("discovery",), message)
+
 
 def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
@@ -246,8 +257,8 @@ def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, st
             errors = describe_field_errors(error, InventoryModel)
             if len(sources) > 1 and _has_only_unknown_keys(source, errors):
                 message = (
-                    "not an inventory file, but Foretell reads every YAML file in the folder. Pass "
-                    "only inventory files, or move this file"
+                    "not an inventory file, but Foretell reads every YAML file in the directory. "
+                    "Pass only inventory files, or move this file"
                 )
                 problems.append(source.make_problem((), message))
             else:
@@ -308,27 +319,30 @@ def _find_yaml_files(path: Path) -> list[Path]:
     if path.is_file():
         return [path]
     if not path.is_dir():
-        raise InvalidRequest(f"{path} not found: expected the YAML file or folder of an inventory")
-    files = sorted(_walk_inventory_folder(path))
+        raise InvalidRequest(
+            f"{path} not found: expected the YAML file or directory of an inventory"
+        )
+    files = sorted(_walk_inventory_directory(path))
     if not files:
-        raise InvalidRequest(f"the folder {path} contains no .yaml or .yml file of an inventory")
+        raise InvalidRequest(f"the directory {path} contains no .yaml or .yml file of an inventory")
     return files
 
 
-def _walk_inventory_folder(folder: Path) -> Iterator[Path]:
-    for file in folder.rglob("*"):
-        if file.suffix in _EXTENSIONS and file.is_file() and not _is_excluded(file, folder):
+def _walk_inventory_directory(directory: Path) -> Iterator[Path]:
+    for file in directory.rglob("*"):
+        if file.suffix in _EXTENSIONS and file.is_file() and not _is_excluded(file, directory):
             yield file
 
 
 def _is_excluded(file: Path, root: Path) -> bool:
     """Return whether the file is hidden, belongs to a chart, or is a rule's test input.
 
-    A test input is named after a rule in the same folder: `limits.denied.yaml` for `limits.rego`.
+    A test input is named after a rule in the same directory: `limits.denied.yaml` for
+    `limits.rego`.
     """
-    folders = [folder for folder in file.parents if folder.is_relative_to(root)]
+    directories = [directory for directory in file.parents if directory.is_relative_to(root)]
     return (
         any(part.startswith(".") for part in file.relative_to(root).parts)
-        or any((folder / "Chart.yaml").exists() for folder in folders)
+        or any((directory / "Chart.yaml").exists() for directory in directories)
         or (file.parent / f"{file.name.partition('.')[0]}.rego").exists()
     )

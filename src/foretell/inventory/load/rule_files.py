@@ -49,7 +49,7 @@ class FilesOnDisk:
     def _require_inside(self, path: str) -> None:
         if not is_inside_any(Path(path), self.roots):
             raise InvalidRequest(
-                f"{path} is outside the inventory's folder; move it into the folder"
+                f"{path} is outside the inventory's directory; move it into the directory"
             )
 
 

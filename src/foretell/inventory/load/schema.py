@@ -29,7 +29,10 @@ from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 DEFAULT_FILE = "foretell.yaml"
+# Deprecated names in `discovery.stacks`, which are still read.
 OLD_STACK_PATHS_KEY = "folders"
+OLD_DIRECTORY_VARIABLE = "folder"
+
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -310,7 +313,7 @@ class StackOptionsModel(StrictModel):
     workspace: str | None = None
     """The Terraform workspace."""
     var_files: list[str] = []
-    """Variables files, relative to the folder. A leading `/` is the top of the repository."""
+    """Variables files, relative to the directory. A leading `/` is the top of the repository."""
     vars: dict[str, str | None] = {}
     """Values for `-var`, which aren't secrets. Quote numbers, so that YAML doesn't change them."""
     backend_files: list[str] = []
@@ -320,7 +323,7 @@ class StackOptionsModel(StrictModel):
 
 
 class StackEnvironmentModel(StackOptionsModel):
-    """An environment of a folder. If it has no options of its own, write only its name."""
+    """An environment of a directory. If it has no options of its own, write only its name."""
 
     name: Name
     """The environment's name. For several stacks in one, add a resource: `prod/eu`."""
@@ -346,7 +349,7 @@ class StackPathModel(StackOptionsModel):
     """A root module or a unit. If it has no options of its own, write only its environments."""
 
     environments: Annotated[list[StackEnvironment], AfterValidator(_reject_duplicates)]
-    """The folder has one stack for each of these."""
+    """The directory has one stack for each of these."""
 
 
 def _expand_path(value: Any) -> Any:
@@ -446,9 +449,9 @@ class DiscoveryModel(StrictModel):
     plugins: dict[str, Any] = {}
     """The tool that each plug-in of Argo CD stands for."""
     include: list[PathPattern] = []
-    """Globs for charts and folders to plan, although discovery leaves them out."""
+    """Globs for charts and directories to plan, although discovery leaves them out."""
     exclude: list[PathPattern] = []
-    """Globs for folders and values files that aren't targets."""
+    """Globs for directories and values files that aren't targets."""
     environments: list[Name] = []
     """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""
     stacks: StackListModel | None = None

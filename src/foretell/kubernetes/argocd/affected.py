@@ -89,20 +89,20 @@ def _remove_excluded(
     a second source, a symbolic link or a Jsonnet import.
     """
     source, *other_sources = application.spec.sources
-    directory = source.get_options(SourceType.DIRECTORY)
-    if not directory or other_sources or tree is None:
+    options = source.get_options(SourceType.DIRECTORY)
+    if not options or other_sources or tree is None:
         return files
-    if _explain_unknown_files(source, "", tree) or list(tree.find_link_targets(source.folder)):
+    if _explain_unknown_files(source, "", tree) or list(tree.find_link_targets(source.directory)):
         return files
-    folder = posixpath.join(source.folder, "")
-    include = _expand_glob(str(directory.get("include") or "")) or ["*"]
-    exclude = _expand_glob(str(directory.get("exclude") or ""))
+    directory = posixpath.join(source.directory, "")
+    include = _expand_glob(str(options.get("include") or "")) or ["*"]
+    exclude = _expand_glob(str(options.get("exclude") or ""))
 
     def is_excluded(file: str) -> bool:
-        subpath = file.removeprefix(folder)
+        subpath = file.removeprefix(directory)
         # A path with any other extension may be a submodule, which can contain included files.
         is_file = subpath.endswith((".yaml", ".yml", ".json", ".md"))
-        if not is_file or not file.startswith(folder) or subpath.startswith(".argocd-source"):
+        if not is_file or not file.startswith(directory) or subpath.startswith(".argocd-source"):
             return False
         matches = partial(fnmatchcase, subpath)  # as in Argo CD, `*` also matches a slash
         return any(map(matches, exclude)) or not any(map(matches, include))
@@ -131,7 +131,7 @@ def _describe_first_changed_file(source_files: "SourceFiles", changed_files: Seq
 
 
 def _affects_path(file: str, path: str) -> bool:
-    """Return whether a changed file affects `path`, which is a file, a folder or a pattern.
+    """Return whether a changed file affects `path`, which is a file, a directory or a pattern.
 
     Git lists a changed submodule as one file, so `vendor` also affects `vendor/charts/web`.
     """
@@ -154,7 +154,7 @@ def _matches_pattern(file: str, pattern: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class SourceFiles:
-    """The folders, files and glob patterns that an Application reads. "" is the root folder.
+    """The directories, files and glob patterns that an Application reads. "" is the root directory.
 
     `incomplete_reason` says why the Application may read other files too, such as "a plugin may
     read any file". It's "" if `paths` is complete.
@@ -170,7 +170,7 @@ def find_source_files(application: ApplicationSummary, tree: FileTree | None) ->
     `tree` is None if the repository's files aren't available.
     """
     if application.spec.is_hydrated:
-        return SourceFiles(incomplete_reason="it is hydrated from another folder")
+        return SourceFiles(incomplete_reason="it is hydrated from another directory")
     paths: set[str] = set()
     for index, source in enumerate(application.spec.sources):
         source_type = (
@@ -195,12 +195,13 @@ def _find_files_of_source(
         return referenced_files
     generate_paths = _read_manifest_generate_paths(application)
     incomplete_reason = "" if generate_paths else _explain_unknown_files(source, source_type, tree)
-    paths = generate_paths or {source.folder}
+    paths = generate_paths or {source.directory}
     override_files = (".argocd-source.yaml", f".argocd-source-{application.name}.yaml")
-    paths |= {normalize_path(posixpath.join(source.folder, name)) for name in override_files}
+    paths |= {normalize_path(posixpath.join(source.directory, name)) for name in override_files}
     if tree is not None:
-        # Argo CD renders the chart or overlay in the folder, regardless of manifest-generate-paths.
-        paths |= set(_find_references(tree, source.folder))
+        # Argo CD renders the chart or overlay in the directory, regardless of
+        # manifest-generate-paths.
+        paths |= set(_find_references(tree, source.directory))
     return SourceFiles(
         referenced_files.paths | paths, referenced_files.incomplete_reason or incomplete_reason
     )
@@ -210,7 +211,7 @@ def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
     """Return the paths in the `manifest-generate-paths` annotation.
 
     A path with a leading slash is relative to the repository root. Any other path is relative to
-    the folder of each source in this repository.
+    the directory of each source in this repository.
     """
     text = str(application.annotations.get(GENERATE_PATHS) or "")
     paths = set()
@@ -219,7 +220,7 @@ def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
             paths.add(normalize_path(item))
         else:
             paths |= {
-                normalize_path(posixpath.join(source.folder, item))
+                normalize_path(posixpath.join(source.directory, item))
                 for source in application.local_sources
             }
     return paths
@@ -233,7 +234,7 @@ def _explain_unknown_files(
         return "a plugin may read any file"
     if tree is None:
         return "there is no local clone to check"
-    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.folder)):
+    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.directory)):
         return "Jsonnet may import any file"
     return ""
 
@@ -241,7 +242,7 @@ def _explain_unknown_files(
 def _find_paths_in_options(
     application: ApplicationSummary, source: ApplicationSource
 ) -> SourceFiles:
-    """Return the files and folders that the source's Helm, Kustomize and Jsonnet options name."""
+    """Return the paths that the source's Helm, Kustomize and Jsonnet options name."""
     helm = source.get_options(SourceType.HELM)
     paths = set[str]()
     file_parameters = (str(item.get("path") or "") for item in get_maps(helm, "fileParameters"))
@@ -254,14 +255,14 @@ def _find_paths_in_options(
         elif "://" not in name:
             return SourceFiles(incomplete_reason=f"the path of the file {name} is unknown")
     if application.is_local(source):
-        paths |= set(_find_library_folders(source))
+        paths |= set(_find_library_directories(source))
     return SourceFiles(frozenset(paths))
 
 
-def _find_library_folders(source: ApplicationSource) -> Iterator[str]:
-    """Yield the folders of the source's Kustomize components and Jsonnet libraries."""
+def _find_library_directories(source: ApplicationSource) -> Iterator[str]:
+    """Yield the directories of the source's Kustomize components and Jsonnet libraries."""
     for component in source.get_options(SourceType.KUSTOMIZE).get("components") or ():
-        yield normalize_path(posixpath.join(source.folder, str(component)))
+        yield normalize_path(posixpath.join(source.directory, str(component)))
     jsonnet = get_map(source.get_options(SourceType.DIRECTORY), "jsonnet")
     for library in jsonnet.get("libs") or ():
         yield normalize_path(str(library))
@@ -279,13 +280,13 @@ def _follow_references(paths: set[str], tree: FileTree | None) -> SourceFiles:
                 queue.append(reference)
         if len(paths) > _MAX_PATHS:
             return SourceFiles(
-                incomplete_reason=f"it reads more than {_MAX_PATHS:,} files and folders"
+                incomplete_reason=f"it reads more than {_MAX_PATHS:,} files and directories"
             )
     return SourceFiles(frozenset(paths))
 
 
 def _find_references(tree: FileTree, path: str) -> Iterator[str]:
-    """Yield the files and folders that `path` refers to directly."""
+    """Yield the files and directories that `path` refers to directly."""
     yield from map(normalize_path, tree.find_link_targets(path))
     for file_name in CHART_FILES:
         yield from _find_local_dependencies(tree, path, file_name)
@@ -293,26 +294,26 @@ def _find_references(tree: FileTree, path: str) -> Iterator[str]:
         yield from _find_overlay_references(tree, path, file_name)
 
 
-def _find_local_dependencies(tree: FileTree, folder: str, file_name: str) -> Iterator[str]:
+def _find_local_dependencies(tree: FileTree, directory: str, file_name: str) -> Iterator[str]:
     """Yield the charts that a chart takes from `file://` paths."""
-    chart = _read_yaml(tree, posixpath.join(folder, file_name))
+    chart = _read_yaml(tree, posixpath.join(directory, file_name))
     for entry in get_maps(chart, "dependencies"):
         url = str(entry.get("repository") or "")
         if url.startswith("file://"):
-            yield normalize_path(posixpath.join(folder, url.removeprefix("file://")))
+            yield normalize_path(posixpath.join(directory, url.removeprefix("file://")))
 
 
-def _find_overlay_references(tree: FileTree, folder: str, file_name: str) -> Iterator[str]:
+def _find_overlay_references(tree: FileTree, directory: str, file_name: str) -> Iterator[str]:
     """Yield every string in a kustomization that is an existing path, in any field.
 
     A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
     """
-    for text in find_strings(_read_yaml(tree, posixpath.join(folder, file_name))):
+    for text in find_strings(_read_yaml(tree, posixpath.join(directory, file_name))):
         for part in (text, text.rpartition("=")[2]):  # configMapGenerator: KEY=PATH
             if not part or "\n" in part or "://" in part or part.startswith("/"):
                 continue
-            path = normalize_path(posixpath.join(folder, part))
-            if part.startswith("../") or tree.is_file(path) or tree.is_folder(path):
+            path = normalize_path(posixpath.join(directory, part))
+            if part.startswith("../") or tree.is_file(path) or tree.is_directory(path):
                 yield path
 
 

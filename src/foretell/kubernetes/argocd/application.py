@@ -69,24 +69,24 @@ class ApplicationSummary:
 
     @cached_property
     def path(self) -> str:
-        """Return the folder by which an inventory groups the Application.
+        """Return the directory by which an inventory groups the Application.
 
         This is the first of the following that exists:
 
         1. The `path` of a source in this repository.
-        2. The folder of a Helm values file in this repository.
+        2. The directory of a Helm values file in this repository.
         3. ".", if a source is in this repository.
         4. The `path` or `chart` of a source in another repository.
         """
         for source in self.local_sources:
             if source.path:
-                return source.folder or "."
+                return source.directory or "."
         for source in self.spec.sources:
             for name in source.values_files:
                 file = self.spec.resolve_file(source, name)
                 if file and self.is_local(file[0]):
                     return posixpath.dirname(file[1]) or "."
-        names = (source.folder or source.chart for source in self._all_sources)
+        names = (source.directory or source.chart for source in self._all_sources)
         return "." if self.local_sources else next(filter(None, names), ".")
 
     @property

@@ -71,7 +71,7 @@ def merge_renamed(
     """Return the Applications, with each rename as one entry instead of a removal and an addition.
 
     A removed and a new Application count as a rename if they have the same namespace, project,
-    folder and destination, and no other removed or new Application does.
+    directory and destination, and no other removed or new Application does.
     """
     merged = {application.key: application for application in applications}
     candidates = defaultdict[tuple[str, ...], list[ApplicationSummary]](list)

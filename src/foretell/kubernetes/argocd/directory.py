@@ -11,8 +11,8 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRen
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import GitPath, RenderProblem
 from foretell.reasons import Reason
@@ -29,12 +29,12 @@ def read_directory(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
 ) -> tuple[list[YamlDocument], list[JsonnetSource]]:
     """Return the manifests, and the Jsonnet files that render more. `options` is `directory`."""
-    folder = reader.find(location.path)
+    directory = reader.find(location.path)
     include = expand_braces(options.get_str("include") or "*")
     exclude = expand_braces(options.get_str("exclude"))
     documents, programs = [], []
-    for path in _list_files(reader, folder, recurse=options.get_bool("recurse")):
-        name, file = path.relative_to(folder).as_posix(), reader.relative_path(path)
+    for path in _list_files(reader, directory, recurse=options.get_bool("recurse")):
+        name, file = path.relative_to(directory).as_posix(), reader.relative_path(path)
         if _matches_any(name, exclude) or not _matches_any(name, include):
             reader.record_exclusion(path)
             continue
@@ -52,11 +52,11 @@ def read_directory(
     return documents, programs
 
 
-def _list_files(reader: RepositoryReader, folder: Path, *, recurse: bool) -> Iterator[Path]:
+def _list_files(reader: RepositoryReader, directory: Path, *, recurse: bool) -> Iterator[Path]:
     """Yield the files with a manifest's extension. Records a render problem for each submodule."""
-    paths = sorted(folder.iterdir())
+    paths = sorted(directory.iterdir())
     if not paths:
-        reader.record_submodule(folder)
+        reader.record_submodule(directory)
     for path in paths:
         if path.is_dir() and not path.is_symlink():
             if recurse and path.name != ".git":

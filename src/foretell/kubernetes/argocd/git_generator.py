@@ -1,4 +1,4 @@
-"""Generate parameters from folders or files in git (Argo CD's docs, "Git Generator")."""
+"""Generate parameters from directories or files in git (Argo CD's docs, "Git Generator")."""
 
 import posixpath
 from collections.abc import Callable, Iterator
@@ -8,25 +8,25 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates, to_dns_name
 from foretell.kubernetes.argocd.patterns import list_candidates
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.paths import list_parents
 from foretell.text.yaml import load_plain_values
 
 
 def generate_from_git(git: Fields, templates: SetTemplates) -> Iterator[Parameters]:
-    """Yield the parameters of each folder or file, without the generator's `values`."""
+    """Yield the parameters of each directory or file, without the generator's `values`."""
     location = GitPath("", git.get_str("repoURL"), git.get_str("revision"))
     reader = templates.context.open_repository(location)
     if git.get_maps("directories"):
-        for folder in _select_paths(reader, git.get_maps("directories"), _find_folders):
-            reader.find(folder)  # its existence is an input
-            yield _make_path_parameters(git, templates, folder)
+        for directory in _select_paths(reader, git.get_maps("directories"), _find_directories):
+            reader.find(directory)  # its existence is an input
+            yield _make_path_parameters(git, templates, directory)
     elif git.get_maps("files"):
         for file in _select_paths(reader, git.get_maps("files"), _find_files):
-            folder, name = posixpath.split(file)
-            path_parameters = _make_path_parameters(git, templates, folder or ".", name)
+            directory, name = posixpath.split(file)
+            path_parameters = _make_path_parameters(git, templates, directory or ".", name)
             for content in _read_parameter_file(reader, file):
                 yield {**templates.arrange(content), **path_parameters}
     else:
@@ -46,8 +46,8 @@ def _select_paths(
     return sorted(included - excluded)
 
 
-def _find_folders(reader: RepositoryReader, pattern: str) -> set[str]:
-    """Match as Go's `path.Match` does, where `*` doesn't match a slash. Skip hidden folders."""
+def _find_directories(reader: RepositoryReader, pattern: str) -> set[str]:
+    """Match as Go's `path.Match` does, where `*` doesn't match a slash. Skip hidden directories."""
     patterns = pattern.split("/")
     candidates = {
         "/".join(path.split("/")[: len(patterns)]) for path in list_candidates(reader, pattern)
@@ -64,7 +64,7 @@ def _find_folders(reader: RepositoryReader, pattern: str) -> set[str]:
 
 
 def _find_files(reader: RepositoryReader, pattern: str) -> set[str]:
-    """Match as `git ls-files` does: `*` matches slashes too, and a folder matches its files."""
+    """Match as `git ls-files` does: `*` matches slashes too, and a directory matches its files."""
     pattern = posixpath.normpath(pattern)
     return {
         path
@@ -75,16 +75,16 @@ def _find_files(reader: RepositoryReader, pattern: str) -> set[str]:
 
 
 def _make_path_parameters(
-    git: Fields, templates: SetTemplates, folder: str, file: str = ""
+    git: Fields, templates: SetTemplates, directory: str, file: str = ""
 ) -> Parameters:
-    names = {"basename": posixpath.basename(folder)} | ({"filename": file} if file else {})
+    names = {"basename": posixpath.basename(directory)} | ({"filename": file} if file else {})
     names |= {f"{key}Normalized": to_dns_name(name) for key, name in names.items()}
-    segments = folder.split("/")
+    segments = directory.split("/")
     parameters: dict[str, Any]
     if templates.uses_go:
-        parameters = {"path": {**names, "path": folder, "segments": segments}}
+        parameters = {"path": {**names, "path": directory, "segments": segments}}
     else:
-        parameters = {"path": folder} | {f"path.{key}": name for key, name in names.items()}
+        parameters = {"path": directory} | {f"path.{key}": name for key, name in names.items()}
         parameters |= {f"path[{index}]": name for index, name in enumerate(segments)}
     prefix = git.get_str("pathParamPrefix")
     return templates.arrange({prefix: parameters} if prefix else parameters)

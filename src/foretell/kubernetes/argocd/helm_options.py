@@ -45,8 +45,8 @@ def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) ->
         return RemoteFile(str(url))
     if ref in source.refs:
         _check_ref(ref, origin, source.location)
-    folder = origin.path if isinstance(origin, GitPath) else ""
-    path = posixpath.normpath(posixpath.join(folder, name).lstrip("/"))
+    directory = origin.path if isinstance(origin, GitPath) else ""
+    path = posixpath.normpath(posixpath.join(directory, name).lstrip("/"))
     return replace(origin, path=path) if isinstance(origin, GitPath) else path
 
 
@@ -109,7 +109,7 @@ class HelmOptions:
                         yield EncryptedValues(item) if _HELM_SECRETS.match(name) else item
 
     def _find_matches(self, file: HelmFile) -> list[HelmFile] | None:
-        """Return the files that match, a folder's own ones first. None if it's no pattern."""
+        """Return the files that match, a directory's own ones first. None if it's no pattern."""
         if isinstance(file, str):
             return [*_sort_matches(self.packed_files, file)]
         if isinstance(file, RemoteFile) or not WILDCARD.search(file.path):

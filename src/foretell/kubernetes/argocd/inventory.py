@@ -1,4 +1,4 @@
-"""Write an inventory for Applications: a deployment for each folder, a target for each Application.
+"""Write an inventory with a deployment for each directory, and a target for each Application.
 
 `docs/reference/inventory.md` describes the format.
 """
@@ -90,7 +90,7 @@ def _build_environment(project: str) -> dict[str, Any]:
 def _build_deployment(
     path: str, slug: str, applications: Sequence[ApplicationSummary], tree: FileTree | None
 ) -> dict[str, Any]:
-    """Return the inventory's deployment for the Applications that render the folder `path`."""
+    """Return the inventory's deployment for the Applications that render the directory `path`."""
     source_paths = _list_source_paths(applications, tree or _EMPTY_TREE)
     return {
         "name": path[-_MAX_NAME_LENGTH:],
@@ -102,14 +102,14 @@ def _build_deployment(
 
 
 def _list_source_paths(applications: Sequence[ApplicationSummary], tree: FileTree) -> list[str]:
-    """Return the folders and files that the Applications read, or [] if they can't be listed."""
+    """Return the paths that the Applications read, or [] if they can't be listed."""
     source_files = [find_source_files(application, tree) for application in applications]
     paths = {path for files in source_files for path in files.paths}
     has_root_or_pattern = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
     if has_root_or_pattern or any(files.incomplete_reason for files in source_files):
         return []
-    folders = tuple(f"{path}/" for path in paths)
-    return sorted(path for path in paths if not path.startswith(folders))
+    directories = tuple(f"{path}/" for path in paths)
+    return sorted(path for path in paths if not path.startswith(directories))
 
 
 def _build_resource(application: ApplicationSummary) -> dict[str, Any]:

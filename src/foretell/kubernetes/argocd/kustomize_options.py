@@ -6,9 +6,9 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.kustomize.kustomization import parse_image, read_kustomization
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import Folder, GitPath
+from foretell.kubernetes.sources.specs import Directory, GitPath
 
 _KEEP = "*"
 """In an image, this stands for the value that the kustomization has."""
@@ -16,7 +16,7 @@ _KEEP = "*"
 
 def read_kustomize_source(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
-) -> Folder:
+) -> Directory:
     """Return the kustomization to build. Raises AgentRejected if kustomize refuses an option."""
     existing = read_kustomization(reader, reader.find(location.path)) if options.value else options
     annotations = options.get_str_map("commonAnnotations")
@@ -40,7 +40,7 @@ def read_kustomize_source(
         "images": _read_images(options, existing, environment),
         "replicas": list(map(_read_replica, options.get_maps("replicas"))),
     }
-    return Folder(
+    return Directory(
         location,
         {key: value for key, value in overrides.items() if value},
         needs_kustomization=True,

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.reasons import Reason
 from foretell.system.tree import list_entries
 
@@ -33,14 +33,14 @@ def expand_braces(pattern: str) -> list[str]:
 
 
 def list_candidates(reader: RepositoryReader, pattern: str) -> Iterator[str]:
-    """Yield the files below the folders at the start of a pattern, and record that search."""
-    folder = posixpath.dirname(WILDCARD.split(pattern.partition("{")[0], maxsplit=1)[0])
-    reader.find(folder)
-    return (path for path in list_entries(reader.root, folder) if not path.startswith(".git/"))
+    """Yield the files below the directories at the start of a pattern, and record that search."""
+    directory = posixpath.dirname(WILDCARD.split(pattern.partition("{")[0], maxsplit=1)[0])
+    reader.find(directory)
+    return (path for path in list_entries(reader.root, directory) if not path.startswith(".git/"))
 
 
 def matches_path(path: str, pattern: str) -> bool:
-    """Match so that `*` stays within one name, and `**` stands for any number of folders."""
+    """Match so that `*` stays within one name, and `**` stands for any number of directories."""
     patterns = expand_braces(pattern.replace("[^", "[!"))
     return any(_matches_names(path.split("/"), item.split("/")) for item in patterns)
 

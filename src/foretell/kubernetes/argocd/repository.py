@@ -80,20 +80,20 @@ class FileTree:
         self._read = read
         self._links = dict(links or {})
 
-    def list_files(self, folder: str) -> Sequence[str]:
-        """Return the files in `folder` and its subfolders. "" is the root."""
-        if not folder:
+    def list_files(self, directory: str) -> Sequence[str]:
+        """Return the files in `directory` and its subdirectories. "" is the root."""
+        if not directory:
             return self._sorted_files
-        first = bisect_left(self._sorted_files, f"{folder}/")
-        # "0" is the next character after "/", so `folder0` sorts after every `folder/…`.
-        return self._sorted_files[first : bisect_left(self._sorted_files, f"{folder}0")]
+        first = bisect_left(self._sorted_files, f"{directory}/")
+        # "0" is the next character after "/", so `directory0` sorts after every `directory/…`.
+        return self._sorted_files[first : bisect_left(self._sorted_files, f"{directory}0")]
 
     def is_file(self, path: str) -> bool:
         """Return whether this file exists."""
         return path in self._files
 
-    def is_folder(self, path: str) -> bool:
-        """Return whether this folder has any files."""
+    def is_directory(self, path: str) -> bool:
+        """Return whether this directory has any files."""
         return bool(self.list_files(path))
 
     def read_text(self, path: str) -> str | None:
@@ -103,13 +103,13 @@ class FileTree:
     def find_link_targets(self, path: str) -> Iterable[str]:
         """Yield the paths that `path` leads to through symbolic links.
 
-        The link can be `path` itself, a file inside it, or a parent folder. For example, if `apps`
-        links to `shared`, then `apps/web` yields `shared/web`.
+        The link can be `path` itself, a file inside it, or a parent directory. For example, if
+        `apps` links to `shared`, then `apps/web` yields `shared/web`.
         """
-        folder = f"{path}/" if path else ""
+        directory = f"{path}/" if path else ""
         for link, relative_target in self._links.items():
             target = posixpath.join(posixpath.dirname(link), relative_target)
-            if link == path or link.startswith(folder):
+            if link == path or link.startswith(directory):
                 yield posixpath.normpath(target)
             elif path.startswith(f"{link}/"):
                 yield posixpath.normpath(target + path.removeprefix(link))

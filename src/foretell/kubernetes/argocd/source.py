@@ -21,8 +21,8 @@ from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_SUGGESTION
 from foretell.kubernetes.helm.chart import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
+from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
@@ -73,10 +73,10 @@ def find_parts(context: StepContext, source: ArgoSource) -> ResolvedSource:
 
 def list_named_paths(source: ArgoSource) -> list[GitPath]:
     """Return the paths in git that a source names, without reading it. Accepts any options."""
-    return [*_list_folders(source), *_list_helm_files(source)]
+    return [*_list_directories(source), *_list_helm_files(source)]
 
 
-def _list_folders(source: ArgoSource) -> Iterator[GitPath]:
+def _list_directories(source: ArgoSource) -> Iterator[GitPath]:
     options, location = source.options, source.location
     if isinstance(location, GitPath):
         yield location
@@ -184,10 +184,10 @@ class _SourceResolver:
         location, reader = self._source.location, self._reader
         if isinstance(location, RemoteChart) or reader is None:
             return "helm"
-        folder = reader.find(location.path)
-        if reader.find_kustomization(folder):
+        directory = reader.find(location.path)
+        if reader.find_kustomization(directory):
             return "kustomize"
-        return "helm" if is_chart(folder) else "directory"
+        return "helm" if is_chart(directory) else "directory"
 
     def _find_equivalent(self, plugin: Fields) -> tuple[str, Fields]:
         """Return the tool that the config names for a plug-in, and add the plug-in's variables."""

@@ -55,7 +55,7 @@ class ApplicationSource:
         return _get_text(self.fields, "path")
 
     @property
-    def folder(self) -> str:
+    def directory(self) -> str:
         """Return the normalized `path`, "" for the root of the repository."""
         return normalize_path(self.path)
 
@@ -81,7 +81,7 @@ class ApplicationSource:
 
     @property
     def declared_type(self) -> SourceType | None:
-        """Return the type that the fields imply, or None if it depends on the folder's files.
+        """Return the type that the fields imply, or None if it depends on the directory's files.
 
         Empty options don't count, because Argo CD removes them. `plugin: {}` is the exception.
         """
@@ -204,7 +204,7 @@ class ApplicationSpec:
             source, name = ref_sources[0], f"/{path}"
         if "://" in name or "$" in name:
             return None
-        return source, normalize_path(posixpath.join(source.folder, name))
+        return source, normalize_path(posixpath.join(source.directory, name))
 
     def with_sources(self, sources: Sequence[ApplicationSource]) -> "ApplicationSpec":
         """Return a copy with `sources` in place of its own sources, and without a hydrator."""

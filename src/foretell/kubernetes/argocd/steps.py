@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
-from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile, RenderProblem
 from foretell.system.reads import Reads
 

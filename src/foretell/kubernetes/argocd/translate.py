@@ -90,17 +90,17 @@ def list_paths(deployer: RenderedObject) -> list[GitPath]:
     sources = [item for item in find_maps(deployer.value.get("spec")) if "repoURL" in item]
     paths = [path for source in sources for path in _list_source_paths(source)]
     if any("directories" in source for source in sources):
-        # A path such as `{{path}}` stands for the generator's folders, not for any path.
+        # A path such as `{{path}}` stands for the generator's directories, not for any path.
         return [location for location in paths if not location.path.startswith("{{")]
     return paths
 
 
 def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
     revision = source.get("targetRevision") or source.get("revision") or ""
-    folder = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
+    directory = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
     rules = (*get_maps(source, "directories"), *get_maps(source, "files"))
     for path in find_strings([item.get("path") for item in (source, *rules)]):
-        yield replace(folder, path=path)
+        yield replace(directory, path=path)
     files = [
         get_field(source, "helm", "valueFiles"),
         [entry.get("path") for entry in get_maps(source, "helm", "fileParameters")],
@@ -111,7 +111,7 @@ def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
         if prefix := _REF_OR_ROOT.match(name):
             yield GitPath(name[prefix.end() :])
         elif "path" in source:
-            yield replace(folder, path=f"{folder.path}/{name}")
+            yield replace(directory, path=f"{directory.path}/{name}")
 
 
 def _read_sources(spec: ApplicationSpec, fields: Fields) -> dict[str, ApplicationSource]:
@@ -141,7 +141,7 @@ def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteCh
             raise AgentRejected(f"{prefix}targetRevision is required if the source is a helm chart")
         return RemoteChart(url if "://" in url else f"oci://{url}", source.chart, revision)
     if url.startswith("oci://"):
-        if source.folder:
+        if source.directory:
             raise NotRenderable(f"{prefix}path: OCI artifacts other than charts aren't supported")
         registry, _, name = url.rpartition("/")
         return RemoteChart(registry, name, revision)
@@ -183,9 +183,9 @@ def _has_content(options: Any) -> bool:
 def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple[str, ...]:
     """Return the paths of the annotation `manifest-generate-paths`, up to their wildcards."""
     text = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
-    paths = (posixpath.join(source.folder, item.strip()) for item in text.split(";") if item)
-    folders = (
+    paths = (posixpath.join(source.directory, item.strip()) for item in text.split(";") if item)
+    directories = (
         posixpath.dirname(path[: match.start()]) if (match := WILDCARD.search(path)) else path
         for path in paths
     )
-    return tuple(map(normalize_path, folders)) or ("",)
+    return tuple(map(normalize_path, directories)) or ("",)

@@ -99,7 +99,7 @@ class Deployers:
         """Return the diffs with the effect on each object, and warnings about the deployers."""
         old = _Claims({item: item.current for item in self.changes}, sides.old_identities)
         new = _Claims({item: item.proposed for item in self.changes}, sides.new_identities)
-        # CRDs are large, so parse them again only if their folder can matter.
+        # CRDs are large, so parse them again only if their directory can matter.
         crds = [
             _to_key(diff.identity)
             for diff in diffs
@@ -220,7 +220,7 @@ class _Claims:
                     self._deployers[identity].append(deployer)
 
     def read_crds(self, keys: Collection[ObjectKey]) -> None:
-        """Find out which of these CRDs come from a chart's `crds/` folder."""
+        """Find out which of these CRDs come from a chart's `crds/` directory."""
         for deployer, release in self._releases.items():
             if release.deployer_rules.runs_helm:
                 self._unmanaged_crds[deployer] = find_unmanaged_crds(release, keys)
@@ -240,7 +240,7 @@ class _Claims:
 def _list_members(release: ReleaseObjects) -> Collection[Identity]:
     if release.members is not None:
         return set(release.members)
-    streams = [(text, "the render") for text in (release.crds_folder, release.text)]
+    streams = [(text, "the render") for text in (release.crds_directory, release.text)]
     return parse_renders([RawRender(streams, "the render", release.namespace)])[0].identities
 
 

@@ -9,7 +9,7 @@ from foretell.kubernetes.diff.identity import Identity
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
 
 ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
-"""Manifests: one YAML stream, or several with the name of each, such as the files of a folder."""
+"""Manifests: one YAML stream, or several with the name of each, such as a directory's files."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from foretell.kubernetes.diff.identity import Identity
 
 # Helm prints `# Source: PATH` once per file, before the file's first document.
 _FILE_START = "---\n# Source: "
-_IN_CRDS_FOLDER = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/")
+_IN_CRDS_DIRECTORY = re.compile(r"---\n# Source: [^/\n]+/(?:charts/[^/\n]+/)*crds/")
 
 
 class DeployTool(StrEnum):
@@ -203,14 +203,14 @@ class ReleaseObjects:
 
     `text` is a YAML stream. It's needed if `deployer_rules` runs Helm, or if the side has several
     deployers and `members` isn't set. Objects of `crds/` are either marked by helm's `# Source:`
-    comments, or passed in `crds_folder`. `namespace` is the default namespace. `name` is
+    comments, or passed in `crds_directory`. `namespace` is the default namespace. `name` is
     `NAMESPACE/NAME` of a Helm release, if known. `chart` is set only if Helm installs it. `charts`
     has all that are rendered, also by Argo CD or kustomize.
     """
 
     deployer_rules: DeployerRules
     text: str = field(default="", repr=False)
-    crds_folder: str = field(default="", repr=False)
+    crds_directory: str = field(default="", repr=False)
     namespace: str = ""
     name: str = ""
     deployer: str = ""
@@ -265,20 +265,20 @@ def find_release_moves(
 
 
 def correct_source_comments(text: str, templates: str | None = None) -> str:
-    """Return helm's output without the `# Source:` comments that name the wrong folder.
+    """Return helm's output without the `# Source:` comments that name the wrong directory.
 
     Helm prints `crds/` first, and copies those files with their comments. If they have such
     comments, pass the output without `crds/` as `templates`, to tell where they end.
     """
     start, *files = _split_files(text)
     if templates is None:
-        end = len(list(takewhile(_IN_CRDS_FOLDER.match, files)))
+        end = len(list(takewhile(_IN_CRDS_DIRECTORY.match, files)))
     else:
         template_files = _split_files(templates)[1:]
         end = max(len(files) - len(template_files), 0)
         files[end:] = template_files
     for number, file in enumerate(files):
-        if bool(_IN_CRDS_FOLDER.match(file)) != (number < end):
+        if bool(_IN_CRDS_DIRECTORY.match(file)) != (number < end):
             files[number] = file.replace("# Source: ", "# ", 1)
     return start + "".join(files)
 
@@ -290,9 +290,9 @@ def _split_files(text: str) -> list[str]:
     return [parts[0][1:], *(_FILE_START + part for part in parts[1:])]
 
 
-def split_crds_folder(text: str) -> tuple[str, str]:
+def split_crds_directory(text: str) -> tuple[str, str]:
     """Split helm's output into the objects of the templates, and those of `crds/`."""
     templates, crds = list[str](), list[str]()
     for file in _split_files(text):
-        (crds if _IN_CRDS_FOLDER.match(file) else templates).append(file)
+        (crds if _IN_CRDS_DIRECTORY.match(file) else templates).append(file)
     return "".join(templates), "".join(crds)

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, split_crds_folder
+from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, split_crds_directory
 from foretell.model.result import format_object_title
 
 _CRD = "CustomResourceDefinition"
@@ -221,9 +221,9 @@ def _hook_survives_upgrade(hook: _HelmObject) -> bool:
 
 
 def _split_release(release: ReleaseObjects) -> list[_Document]:
-    templates, crds = split_crds_folder(release.text)
+    templates, crds = split_crds_directory(release.text)
     return [
-        *_split_documents(crds or release.crds_folder, release.namespace, is_in_crds=True),
+        *_split_documents(crds or release.crds_directory, release.namespace, is_in_crds=True),
         *_split_documents(templates, release.namespace, is_in_crds=False),
     ]
 

@@ -194,7 +194,7 @@ def list_parts(item: ClusterObject) -> set[str]:
 
 
 def _list_mounted_keys(item: ClusterObject, link: Link) -> Iterator[Link]:
-    """Yield the keys that are mounted with `subPath`. A missing one becomes an empty folder."""
+    """Yield the keys that are mounted with `subPath`. A missing one becomes an empty directory."""
     is_plain = link.verb == "mounts" and "projected" not in link.path
     if is_plain and not link.part and not get_maps(get_at(item.value, link.path[:-1]), "items"):
         for mount in list_mounts(item, link):

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
-from foretell.kubernetes.diff.releases import DeployTool, split_crds_folder
+from foretell.kubernetes.diff.releases import DeployTool, split_crds_directory
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
 from foretell.kubernetes.findings.links import PULLS, Link, list_links, list_parts
@@ -156,8 +156,8 @@ def _needs_crd_first(item: ClusterObject) -> bool:
 def _is_template(crd: ClusterObject) -> bool:
     """Return whether Helm applies a CRD with the other objects, and not as a hook or in `crds/`."""
     assert crd.release
-    folder = crd.release.crds_folder or split_crds_folder(crd.release.text)[1]
-    return not crd.is_hook and crd.identity.name not in folder
+    directory = crd.release.crds_directory or split_crds_directory(crd.release.text)[1]
+    return not crd.is_hook and crd.identity.name not in directory
 
 
 def _may_install(cluster: Transition, deployer: ClusterObject, group: str) -> bool:

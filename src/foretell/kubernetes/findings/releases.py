@@ -55,7 +55,7 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
             item = cluster.after.objects.get(identity)
             if item is None or item.is_hook or new.deployer_rules.takes_ownership:
                 continue
-            if _is_in_crds_folder(identity, new) or _is_uninstalled(old, application):
+            if _is_in_crds_directory(identity, new) or _is_uninstalled(old, application):
                 continue
             if _is_given_up_first(identity, old, new, application):
                 continue
@@ -89,7 +89,7 @@ def _list_moves(
     )
 
 
-def _is_in_crds_folder(identity: Identity, release: ReleaseObjects) -> bool:
+def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
     """Return whether Helm skips the object if it exists, because it's a CRD of `crds/`."""
     if identity.group_kind != CRD:
         return False
@@ -125,7 +125,7 @@ def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[
         for identity in release.members or ():
             # The configured path has no name. Several charts may install the same CRD.
             if release.deployer and not (
-                release.crds_folder and identity.kind.endswith("Definition")
+                release.crds_directory and identity.kind.endswith("Definition")
             ):
                 deployers[identity].add(release.deployer)
     return deployers

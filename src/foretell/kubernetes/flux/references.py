@@ -118,13 +118,15 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
     source = get_map(spec, "sourceRef")
     if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
         return []
-    folder = spec.get("chart") or spec.get("path") or "."
-    names = list(find_strings([folder, spec.get("valuesFiles")]))
-    names += (f"{folder}/{name}" for name in find_strings(spec.get("components")))
+    directory = spec.get("chart") or spec.get("path") or "."
+    names = list(find_strings([directory, spec.get("valuesFiles")]))
+    names += (f"{directory}/{name}" for name in find_strings(spec.get("components")))
     paths = [GitPath(path) for path in sorted(set(map(_normalize, names)) - {"."})]
-    if _normalize(str(folder)) == ".":
+    if _normalize(str(directory)) == ".":
         with suppress(ForetellError):
-            paths += ReferenceResolver(objects, deployer.namespace).guess_top_folder(Fields(source))
+            paths += ReferenceResolver(objects, deployer.namespace).guess_top_directory(
+                Fields(source)
+            )
     return paths
 
 
@@ -166,7 +168,7 @@ class ReferenceResolver:
             Reason.MISSING_SOURCE,
         )
 
-    def guess_top_folder(self, reference: Fields) -> list[GitPath]:
+    def guess_top_directory(self, reference: Fields) -> list[GitPath]:
         """Return the top of a source. One that no file defines may be the planned repository."""
         if reference.get_str("kind") != "GitRepository":
             return [self.resolve_path(reference, ".")]
@@ -203,8 +205,8 @@ class ReferenceResolver:
         name = entry.get_map("repository").get_str("name")
         spec = self.read_source(Fields({"kind": "GitRepository", "name": name}))
         spec.reject_unsupported("include")
-        folder = _normalize(entry.get_str("toPath") or name)
-        return folder, _read_location(spec, entry.get_str("fromPath"))
+        directory = _normalize(entry.get_str("toPath") or name)
+        return directory, _read_location(spec, entry.get_str("fromPath"))
 
     def _resolve_artifact_path(self, reference: Fields, path: str) -> GitPath:
         name = reference.get_str("name")
@@ -215,12 +217,13 @@ class ReferenceResolver:
             spec = read_spec(generator, f"{generator.title}: ")
             sources = {f"@{source.get_str('alias')}": source for source in spec.get_maps("sources")}
             for artifact in spec.get_maps("artifacts"):
-                alias, _, folder = _find_copied_folder(artifact, path).partition("/")
+                alias, _, directory = _find_copied_directory(artifact, path).partition("/")
                 source = sources.get(alias, Fields({}))
                 if artifact.get_str("name") == name and source.get_str("kind") == "GitRepository":
-                    return self.resolve_path(source, folder + path)
+                    return self.resolve_path(source, directory + path)
         raise NotRenderable(
-            f"ExternalArtifact {name} isn't a plain copy of folders in git", Reason.MISSING_SOURCE
+            f"ExternalArtifact {name} isn't a plain copy of directories in git",
+            Reason.MISSING_SOURCE,
         )
 
 
@@ -241,7 +244,9 @@ def read_oci_repository(spec: Fields) -> RemoteChart:
 def _read_location(spec: Fields, path: str) -> GitPath:
     artifact = Artifact(
         ignore=spec.get_str("ignore"),
-        sparse_folders=tuple(name.removeprefix("./") for name in spec.get_strs("sparseCheckout")),
+        sparse_directories=tuple(
+            name.removeprefix("./") for name in spec.get_strs("sparseCheckout")
+        ),
         has_submodules=spec.get_bool("recurseSubmodules"),
     )
     revision = _read_revision(spec.get_map("ref"))
@@ -253,18 +258,18 @@ def _read_revision(ref: Fields) -> str:
     return ref.get_str("commit") or ref.get_str("name") or tag or ref.get_str("branch")
 
 
-def _find_copied_folder(artifact: Fields, path: str) -> str:
-    """Return the source `@alias/folder/` from which a Flux ArtifactGenerator copies `path`.
+def _find_copied_directory(artifact: Fields, path: str) -> str:
+    """Return the source `@alias/directory/` from which a Flux ArtifactGenerator copies `path`.
 
     For example, if the artifact copies `@repo/apps/base/**` to `@artifact/base/`, the result for
     the path `base/web` is `@repo/apps/`. Return "" unless all `copy` entries have this form, all
-    copy from the same folder, and one of them includes `path`.
+    copy from the same directory, and one of them includes `path`.
     """
-    folders, has_path = set(), False
+    directories, has_path = set(), False
     for copy in artifact.get_maps("copy"):
         origin, target = copy.get_str("from"), copy.get_str("to").removeprefix("@artifact/")
         if copy.pick("exclude", "strategy") or not origin.endswith(f"/{target}**"):
             return ""
-        folders.add(origin.removesuffix(f"{target}**"))
+        directories.add(origin.removesuffix(f"{target}**"))
         has_path = has_path or f"{path}/".startswith(target)
-    return folders.pop() if has_path and len(folders) == 1 else ""
+    return directories.pop() if has_path and len(directories) == 1 else ""

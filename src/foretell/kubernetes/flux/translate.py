@@ -18,7 +18,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
-    Folder,
+    Directory,
     Placeholder,
     SourceSpec,
     Variables,
@@ -41,7 +41,7 @@ def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObjec
     for component in spec.get_strs("components"):
         if component.startswith("/") or parse_remote(component):
             raise AgentRejected("spec.components: a component path must be local and relative")
-    folder = Folder(
+    directory = Directory(
         resolver.resolve_path(spec.get_map("sourceRef"), spec.get_str("path")),
         overrides,
         ignores_missing_components=spec.get_bool("ignoreMissingComponents"),
@@ -51,7 +51,7 @@ def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObjec
     sources = [(read_data(item, resolver), item.get_bool("optional")) for item in references]
     absent = [data for data, is_optional in sources if is_optional and not data.is_in_git]
     return replace(
-        make_deploy_spec(folder, spec, namespace),
+        make_deploy_spec(directory, spec, namespace),
         variables=_read_variables(deployer, post_build, [data for data, _ in sources], absent),
         lacks_references=not all(data.is_in_git for data, _ in sources),
         notes=tuple(data.describe_absence() for data in absent),

@@ -32,7 +32,7 @@ from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import RENDERERS
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import Checkout, DispatchContext
@@ -45,7 +45,7 @@ from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tool_log import explain_tools
-from foretell.system.tree import is_empty_folder
+from foretell.system.tree import is_empty_directory
 from foretell.text.urls import Url, parse_url_or_path
 
 C = TypeVar("C", bound=BaseModel)
@@ -109,7 +109,7 @@ class SourceAgent(KubernetesAgent[C]):
             return UNAFFECTED
 
         with mask_errors(sides.connection_secrets):
-            # Turn the config into sources, such as a folder or a Helm release.
+            # Turn the config into sources, such as a directory or a Helm release.
             opened = await self._open_sides(sides)
             finder = await self._make_finder(context, opened)
             sources = await self.list_sources(sides, opened, finder)
@@ -180,7 +180,7 @@ class SourceAgent(KubernetesAgent[C]):
         # A submodule is checked out as an empty directory, so equal renders prove nothing about it.
         for outcome in (compared, *compared.applications.values()):
             for path in outcome.changed_files or ():
-                if is_empty_folder(base.root / path) or is_empty_folder(head.root / path):
+                if is_empty_directory(base.root / path) or is_empty_directory(head.root / path):
                     return None
         return compared
 
@@ -230,7 +230,7 @@ class SourceAgent(KubernetesAgent[C]):
             self.tools, target, pairs, cascade, left_out, diagnostics
         ).compare()
 
-    async def check_out(self, side: ConfiguredSide[C], config: FolderConfig) -> OpenSide:
+    async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
         source, context = side.raw.checkout, side.context
         checkout = await self._find_files(side, config)
@@ -258,7 +258,7 @@ class SourceAgent(KubernetesAgent[C]):
         render_context.tracks_origins = links_files or bool(context.revisions)
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
-    async def _find_files(self, side: ConfiguredSide[C], config: FolderConfig) -> CheckoutTree:
+    async def _find_files(self, side: ConfiguredSide[C], config: DirectoryConfig) -> CheckoutTree:
         """Return the checkout with the config's path. The targets of a plan share checkouts."""
         raw, context, url, revision = side.raw, side.context, config.repo_url, config.revision
         if url and revision:
@@ -280,7 +280,7 @@ class SourceAgent(KubernetesAgent[C]):
         return replace(checkout, path=config.path) if url else checkout
 
     def make_context(
-        self, checkout: CheckoutTree, config: FolderConfig, context: DispatchContext
+        self, checkout: CheckoutTree, config: DirectoryConfig, context: DispatchContext
     ) -> RenderContext:
         """Return the context in which one side's sources are rendered."""
         return RenderContext(
@@ -297,7 +297,7 @@ class SourceAgent(KubernetesAgent[C]):
 
 
 def _ignores_pull_request(
-    config: FolderConfig, checkout: CheckoutTree, context: DispatchContext
+    config: DirectoryConfig, checkout: CheckoutTree, context: DispatchContext
 ) -> bool:
     """Return whether the webhook's plan renders the target branch as it is before the merge."""
     branch = context.target_branch
@@ -394,7 +394,7 @@ def _changes_version(context: DispatchContext) -> bool:
     return len({side.version.tag for side in (context.current, context.proposed) if side}) > 1
 
 
-def _is_in_pull_request(config: FolderConfig, context: DispatchContext) -> bool:
+def _is_in_pull_request(config: DirectoryConfig, context: DispatchContext) -> bool:
     url, head = parse_url_or_path(config.repo_url or ""), context.head
     name = f"{head.owner}/{head.repo}".lower() if head else None
     return isinstance(url, Url) and url.repository == name

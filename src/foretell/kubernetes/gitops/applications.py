@@ -199,7 +199,7 @@ def list_releases(
             yield replace(
                 release,
                 text=join_documents(templates) if release.deployer_rules.runs_helm else "",
-                crds_folder=join_documents(crds),
+                crds_directory=join_documents(crds),
                 members=tuple(item.identity for item in (*templates, *crds)),
             )
 

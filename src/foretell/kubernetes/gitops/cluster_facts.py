@@ -19,7 +19,13 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Folder, GitPath, ValueOrigin
+from foretell.kubernetes.sources.specs import (
+    ArgoCluster,
+    DeploySpec,
+    Directory,
+    GitPath,
+    ValueOrigin,
+)
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
@@ -191,7 +197,7 @@ async def _read_other_secrets(context: RenderContext, path: str) -> list[ArgoClu
     try:
         if not safe_join(context.root, path).exists():
             return []
-        output = await replace(context, tracks_origins=False).render(Folder(GitPath(path)))
+        output = await replace(context, tracks_origins=False).render(Directory(GitPath(path)))
         read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
     except (AgentRejected, InvalidRequest):
         return unreadable  # the target that deploys the path reports the error

@@ -37,7 +37,7 @@ from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objec
 from foretell.kubernetes.gitops.shared_secrets import find_shared_secrets
 from foretell.kubernetes.gitops.uses import lacks_only_deployers, list_idle_uses, list_uses
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.context import DispatchContext
@@ -86,7 +86,7 @@ class ComparedTarget:
     """
 
     context: DispatchContext
-    config: FolderConfig
+    config: DirectoryConfig
     subject: str
     name: str
     links_files: bool

@@ -22,12 +22,12 @@ from foretell.kubernetes.gitops.incomparable import (
 )
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.uses import list_git_sources
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
-    Folder,
+    Directory,
     Placeholder,
     ProblemScope,
     RenderProblem,
@@ -273,7 +273,7 @@ def _diagnose_own_artifacts(pair: SourcePair, change: TargetChange) -> Iterator[
     if not (pair.after and pair.changed_files and isinstance(spec, DeploySpec)):
         return
     for part in spec.sources:
-        if isinstance(part, Folder) and part.location.archive:
+        if isinstance(part, Directory) and part.location.archive:
             detail = (
                 f"it reads {part.location.path} from an OCI artifact. If that is built from this "
                 "repository, it gets this change"

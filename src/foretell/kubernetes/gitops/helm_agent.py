@@ -34,7 +34,7 @@ from foretell.kubernetes.helm.render import LiveRelease, read_live_release
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
@@ -47,7 +47,7 @@ from foretell.secrets.masking import MASK
 from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.network import Network
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.tree import list_submodules, safe_join
 
 _PLACEHOLDER_HINT = (
@@ -103,7 +103,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         """Check out the chart, or for a chart that is pulled, the files with its values."""
         config, source = side.config, side.raw.checkout
         # The chart's own config has validated these values.
-        settings = FolderConfig.model_construct(
+        settings = DirectoryConfig.model_construct(
             path=config.chart,
             kube_version=config.kube_version,
             api_versions=config.api_versions,
@@ -124,7 +124,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
                 f"cannot read values file {config.values_files[0]}: {reference.name} does not come "
                 "from a repository"
             )
-        root = await self.checkouts.check_out(source) if source else get_scratch_folder()
+        root = await self.checkouts.check_out(source) if source else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
         context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
         if not side.context.revisions:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
-from foretell.kubernetes.sources.config import FolderConfig, JsonnetConfig, make_config_reader
+from foretell.kubernetes.sources.config import DirectoryConfig, JsonnetConfig, make_config_reader
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath
 
 
@@ -19,7 +19,7 @@ class JsonnetAgent(ManifestsAgent):
     repository_keys = ManifestsAgent.repository_keys | {"extVars", "tlas", "libs", "environment"}
     subject = "the Jsonnet program"
 
-    def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
+    def _make_deploy_spec(self, config: DirectoryConfig, path: str) -> DeploySpec:
         assert isinstance(config, JsonnetConfig)
         if config.helm or config.exclude or config.images or config.kustomization:
             raise AgentRejected("the agent jsonnet takes no exclude, helm, images or kustomization")

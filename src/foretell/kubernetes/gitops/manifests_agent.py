@@ -10,11 +10,11 @@ from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig, make_config_reader
+from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
-    Folder,
+    Directory,
     GitPath,
     Release,
     SourceSpec,
@@ -22,8 +22,8 @@ from foretell.kubernetes.sources.specs import (
 )
 
 
-class ManifestsAgent(SourceAgent[FolderConfig]):
-    """Compares a file or a folder of manifests, and what they deploy through Flux and Argo CD."""
+class ManifestsAgent(SourceAgent[DirectoryConfig]):
+    """Compares a file or directory of manifests, and what they deploy through Flux and Argo CD."""
 
     type = "manifests"
     shares_results = True
@@ -40,11 +40,11 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
     subject = "the path"
     needs_kustomization = False
 
-    def reads_other_repository(self, config: FolderConfig) -> bool:
+    def reads_other_repository(self, config: DirectoryConfig) -> bool:
         """Return whether the config has a `repoURL`."""
         return config.repo_url is not None
 
-    async def open_side(self, side: ConfiguredSide[FolderConfig]) -> OpenSide:
+    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide:
         """Check out the path. The resources that the inventory marks as clusters count too."""
         config = side.config
         if side.raw.clusters:
@@ -54,26 +54,26 @@ class ManifestsAgent(SourceAgent[FolderConfig]):
 
     async def list_sources(
         self,
-        sides: ConfiguredSides[FolderConfig],
+        sides: ConfiguredSides[DirectoryConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
     ) -> Sequence[Sequence[ObjectSource]]:
         """Return one source for each side: the path."""
         return [[self._make_source(side.context.config, side.checkout.path)] for side in opened]
 
-    def _make_source(self, config: FolderConfig, path: str) -> ObjectSource:
+    def _make_source(self, config: DirectoryConfig, path: str) -> ObjectSource:
         rules = ReleaseObjects(APPLY)
         if config.helm:
             rules = ReleaseObjects(HELM, name=f"{config.namespace}/{config.helm.release_name}")
         settings = config.model_dump(include=ROOT_KEYS, by_alias=True, exclude_defaults=True)
         return ObjectSource(None, self._make_deploy_spec(config, path), rules, settings=settings)
 
-    def _make_deploy_spec(self, config: FolderConfig, path: str) -> DeploySpec:
+    def _make_deploy_spec(self, config: DirectoryConfig, path: str) -> DeploySpec:
         overrides = dict(config.kustomization)
         if config.images:
             images = [entry.value for entry in Fields(overrides).get_maps("images")]
             overrides["images"] = [*images, *map(parse_image, config.images)]
-        source: SourceSpec = Folder(
+        source: SourceSpec = Directory(
             GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
         )
         file_renderer = find_file_renderer(path)

@@ -104,7 +104,7 @@ def read_deployers(
         if size_bytes > _MAX_REFERENCED_BYTES:
             raise AgentRejected(
                 f"the variables and values exceed {_MAX_REFERENCED_BYTES // 1024**2} MB together: "
-                "plan a smaller folder"
+                "plan a smaller directory"
             )
     return readings
 

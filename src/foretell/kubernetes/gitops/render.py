@@ -20,7 +20,7 @@ from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
-    Folder,
+    Directory,
     Release,
     RenderProblem,
     SourceSpec,
@@ -86,7 +86,7 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
 
 async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -> RenderResult:
     # Unless Argo CD runs it, kustomize doesn't know the cluster.
-    apis = None if isinstance(part, Folder) else context.crd_apis.get(cluster, ())
+    apis = None if isinstance(part, Directory) else context.crd_apis.get(cluster, ())
     try:
         return await replace(context, cluster_apis=apis).render(part)
     except NotRenderable as error:
@@ -96,7 +96,7 @@ async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -
 async def add_output(
     context: RenderContext, render: Render, spec: DeploySpec, output: RenderResult
 ) -> Render:
-    """Return the render with what one of its folders or charts has produced."""
+    """Return the render with what one of its directories or charts has produced."""
     source = render.source
     has_origins = context.tracks_origins or all(isinstance(x, Release) for x in spec.sources)
     default_file = source.deployer.file if source.deployer and has_origins else ""

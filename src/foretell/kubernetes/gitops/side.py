@@ -26,7 +26,7 @@ from foretell.kubernetes.sources.remotes import (
     parse_source_url,
 )
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Folder, GitPath, RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, Directory, GitPath, RenderProblem
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
 from foretell.text.nested import get_field
@@ -153,17 +153,19 @@ class WalkedSide:
         return Node(ObjectSource(deployer, spec, reading.release, reading.references))
 
     def _replaces(self, source: ObjectSource, parent: ObjectSource) -> bool:
-        """Return whether a Flux Kustomization deploys the very folder that it was found in.
+        """Return whether a Flux Kustomization deploys the very directory that it was found in.
 
         Flux is bootstrapped that way. Only its own render has its variables and patches.
         """
         match source.spec, parent.spec:
-            case DeploySpec((Folder(location),)), DeploySpec((Folder() as folder,)) as spec:
-                has_options = folder.overrides or folder.exclude or spec.variables
+            case DeploySpec((Directory(location),)), DeploySpec(
+                (Directory() as directory,)
+            ) as spec:
+                has_options = directory.overrides or directory.exclude or spec.variables
             case _:
                 return False
         is_same = parent.title == source.title if parent.deployer else not has_options
-        if not is_same or location.path != posixpath.normpath(folder.location.path):
+        if not is_same or location.path != posixpath.normpath(directory.location.path):
             return False
         with suppress(NotRenderable):
             if source.cluster == parent.cluster:
@@ -209,13 +211,15 @@ class WalkedSide:
     def has_paths_of(self, deployers: Sequence[RenderedObject]) -> bool:
         """Return whether most of these deployers name a path that holds manifests in this checkout.
 
-        The top folder doesn't count, because every repository has one.
+        The top directory doesn't count, because every repository has one.
         """
         count = 0
         for deployer in deployers:
             paths = (item.path for item in list_paths(deployer, ()) if item.path != ".")
-            folders = (join_without_links(self.context.root, path) for path in paths)
-            count += any(folder and any(folder.glob("**/*.y*ml")) for folder in folders)
+            directories = (join_without_links(self.context.root, path) for path in paths)
+            count += any(
+                directory and any(directory.glob("**/*.y*ml")) for directory in directories
+            )
         return 2 * count >= len(deployers)
 
     def deploys_path_of(self, deployers: Sequence[RenderedObject]) -> bool:

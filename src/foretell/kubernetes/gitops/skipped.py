@@ -16,7 +16,7 @@ from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import TokenIndex, read_input
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderProblem, ResourceSet
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames
@@ -24,7 +24,9 @@ from foretell.system.reads import Reads
 from foretell.text.nested import find_strings, get_maps
 from foretell.text.yaml import load_documents
 
-_DEPLOYS_FOLDERS = re.compile(rb"(?:kustomize\.toolkit\.fluxcd|fluxcd\.controlplane)\.io/[v{$<]")
+_DEPLOYS_DIRECTORIES = re.compile(
+    rb"(?:kustomize\.toolkit\.fluxcd|fluxcd\.controlplane)\.io/[v{$<]"
+)
 """The start of an `apiVersion`. The version may be a template or a variable."""
 _CLUSTER_LABEL = re.compile(re.escape(CLUSTER_LABEL.encode()))
 _ADMISSION_POLICY = re.compile(
@@ -57,13 +59,13 @@ def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
     """
     if source.mentions("repoURL") or source.mentions("ExternalArtifact"):
         return True
-    if source.mentions("OCIRepository") and source.has_match(_DEPLOYS_FOLDERS):
+    if source.mentions("OCIRepository") and source.has_match(_DEPLOYS_DIRECTORIES):
         return True  # CI may build the artifact from this repository
     if not (source.mentions("GitRepository") or source.mentions("HelmChart")):
         return False
     if source.inputs.has_remote_charts or source.inputs.has_remote_files:
         return True
-    return source.has_match(_DEPLOYS_FOLDERS) or any(map(source.mentions, chart_names))
+    return source.has_match(_DEPLOYS_DIRECTORIES) or any(map(source.mentions, chart_names))
 
 
 def may_define_clusters(source: TokenIndex) -> bool:
@@ -196,18 +198,18 @@ def read_possible_secrets(
             with suppress(ForetellError):  # a template, for example
                 values = (item.value for item in load_documents(content, source=path))
                 maps = [value for value in values if isinstance(value, dict)]
-                folder = posixpath.dirname(path)
-                documents[path] = [*maps, *_generate_secrets(reads, folder, maps)]
+                directory = posixpath.dirname(path)
+                documents[path] = [*maps, *_generate_secrets(reads, directory, maps)]
     return documents
 
 
 def _generate_secrets(
-    reads: Reads, folder: str, documents: Iterable[dict[str, Any]]
+    reads: Reads, directory: str, documents: Iterable[dict[str, Any]]
 ) -> Iterator[dict[str, Any]]:
     """Yield a Secret with the values of each generator. Source: kustomize's `secretGenerator`."""
 
     def read(name: str) -> str:
-        path = reads.add(posixpath.join(folder, name))
+        path = reads.add(posixpath.join(directory, name))
         return read_input(reads.root, path).decode(errors="replace") if path else ""
 
     for document in documents:

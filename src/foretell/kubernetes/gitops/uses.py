@@ -14,7 +14,7 @@ from foretell.kubernetes.flux.references import list_paths as list_flux_paths
 from foretell.kubernetes.gitops.applications import ApplicationObjects
 from foretell.kubernetes.gitops.incomparable import list_own_problems
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
@@ -38,7 +38,7 @@ _VALUE_KEYS = (
 
 def list_uses(
     pairs: SourcePairs,
-    config: FolderConfig,
+    config: DirectoryConfig,
     application: ApplicationObjects,
     mask: Mask,
     changes: Changes | None,
@@ -82,7 +82,7 @@ def list_uses(
         )
 
 
-def list_idle_uses(pairs: SourcePairs, config: FolderConfig, mask: Mask) -> Iterator[SourceUse]:
+def list_idle_uses(pairs: SourcePairs, config: DirectoryConfig, mask: Mask) -> Iterator[SourceUse]:
     """Yield each other branch or tag that a deployer tracks, and the files that it excludes."""
     revisions = set()
     for render in pairs.sides[-1]:
@@ -174,7 +174,7 @@ def _locate(source: ObjectSource) -> tuple[Sequence[GitPath], str]:
     return [], ""
 
 
-def _find_other_revision(locations: Sequence[GitPath], config: FolderConfig) -> str:
+def _find_other_revision(locations: Sequence[GitPath], config: DirectoryConfig) -> str:
     for location in locations:
         if is_other_revision(location, config):
             return location.revision
@@ -182,7 +182,7 @@ def _find_other_revision(locations: Sequence[GitPath], config: FolderConfig) -> 
 
 
 def _list_locations(spec: DeploySpec) -> Iterator[GitPath]:
-    """Yield the folders and charts in git, each with its values files after it."""
+    """Yield the directories and charts in git, each with its values files after it."""
     for part in spec.sources:
         if isinstance(part, ArgoSource):
             yield from list_named_paths(part)

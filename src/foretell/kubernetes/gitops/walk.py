@@ -354,7 +354,9 @@ class _Walk:
     def _count_bytes(self, inputs: Inputs) -> None:
         self._input_bytes += inputs.estimate_bytes()
         if self._input_bytes > MAX_INPUT_BYTES:
-            raise AgentRejected("the sources read too many files together: plan a smaller folder")
+            raise AgentRejected(
+                "the sources read too many files together: plan a smaller directory"
+            )
 
     async def _render_needed(self) -> bool:
         """Render the needed nodes of one side. The other side then reuses the unchanged ones."""
@@ -799,7 +801,9 @@ def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[Rend
     """Yield a render problem for each of the files that a source with these inputs would deploy."""
     for path in sorted(files):
         is_manifest = path.endswith((".yaml", ".yml", ".json", ".jsonnet"))
-        is_searched = any(folder and folder in inputs.searched for folder in list_parents(path))
+        is_searched = any(
+            directory and directory in inputs.searched for directory in list_parents(path)
+        )
         if (is_manifest and is_searched) or path in inputs.paths:
             message = f"its old spec can still deploy {path}. Change that file separately"
             yield RenderProblem(message, Reason.TIMING, lacks_objects=False)

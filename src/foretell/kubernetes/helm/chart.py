@@ -187,8 +187,9 @@ class ChartInfo:
 class Chart:
     """A chart with all its dependencies.
 
-    `path` is a folder or a packed chart. The paths of values files are relative to `root`, which is
-    None if there is no repository. `name` is for messages: the chart's path or URL, and revision.
+    `path` is a directory or a packed chart. The paths of values files are relative to `root`, which
+    is None if there is no repository. `name` is for messages: the chart's path or URL, and
+    revision.
     """
 
     name: str
@@ -238,7 +239,7 @@ def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
     if path.is_file():
         if not path.name.endswith(_ARCHIVE_SUFFIXES):
             raise AgentRejected(
-                f"{tree.name} is a file: expected a folder or a packed chart (.tgz)"
+                f"{tree.name} is a file: expected a directory or a packed chart (.tgz)"
             )
         return Chart(tree.name, path, tree.root, read_chart(path))
     if not path.is_dir():
@@ -259,7 +260,7 @@ def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
 
 
 def read_chart(path: Path, reader: "_ChartReader | None" = None) -> ChartInfo:
-    """Read a folder or a packed chart. Raises AgentRejected if it's invalid or too large.
+    """Read a directory or a packed chart. Raises AgentRejected if it's invalid or too large.
 
     Charts that are read with the same `reader` share its size limits.
     """
@@ -326,13 +327,13 @@ def list_repeated_keys(content: bytes) -> tuple[str, ...]:
 
 
 def _read_definitions(metadata: dict[str, bytes]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the folder of the chart and of each dependency, with its Chart.yaml."""
+    """Yield the directory of the chart and of each dependency, with its Chart.yaml."""
     for name in (name for name in metadata if name.endswith("Chart.yaml")):
-        folder, definition = name.removesuffix("Chart.yaml"), dict[str, Any]()
+        directory, definition = name.removesuffix("Chart.yaml"), dict[str, Any]()
         with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart
-            for file in (f"{folder}requirements.yaml", name):
+            for file in (f"{directory}requirements.yaml", name):
                 definition |= _parse_yaml_map(metadata.get(file, b""), file)
-        yield folder, definition
+        yield directory, definition
 
 
 def _search_file(
@@ -373,7 +374,7 @@ def is_template(name: str) -> bool:
 
 
 def read_chart_files(path: Path) -> dict[str, bytes]:
-    """Return the files of a folder or packed chart by their path in it. Raises AgentRejected."""
+    """Return the files of a directory or packed chart by their path in it. Raises AgentRejected."""
     return dict(_ChartReader().read_files(path))
 
 
@@ -398,12 +399,12 @@ def _read_dependency_values(metadata: dict[str, bytes]) -> Iterator[tuple[str, d
             yield name.removesuffix("/values.yaml"), _parse_yaml_map(metadata[name], name)
 
 
-def _name_defaults(by_folder: Mapping[str, Any], metadata: dict[str, bytes]) -> dict[str, Any]:
+def _name_defaults(by_directory: Mapping[str, Any], metadata: dict[str, bytes]) -> dict[str, Any]:
     by_name = {}
-    for folder in (folder for folder in by_folder if folder.count("/") == 1):
+    for directory in (directory for directory in by_directory if directory.count("/") == 1):
         with suppress(AgentRejected):
-            chart = _parse_yaml_map(metadata.get(f"{folder}/Chart.yaml", b""), "Chart.yaml")
-            by_name[str(chart.get("name"))] = by_folder[folder]
+            chart = _parse_yaml_map(metadata.get(f"{directory}/Chart.yaml", b""), "Chart.yaml")
+            by_name[str(chart.get("name"))] = by_directory[directory]
     entries = _parse_dependency_entries(metadata, "Chart.yaml")
     aliases = {
         str(x["alias"]): by_name.get(str(x.get("name")), {}) for x in entries if "alias" in x
@@ -414,18 +415,19 @@ def _name_defaults(by_folder: Mapping[str, Any], metadata: dict[str, bytes]) -> 
 class _ChartReader:
     """Reads the files of a chart. The limits also cover its packed dependencies."""
 
-    def __init__(self, *, has_top_folder: bool = True) -> None:
-        self._skipped_levels = int(has_top_folder)
+    def __init__(self, *, has_top_directory: bool = True) -> None:
+        self._skipped_levels = int(has_top_directory)
         self._bytes_left, self._files_left = MAX_CHART_BYTES, _MAX_FILES
 
     def read_files(self, path: Path) -> Iterator[tuple[str, bytes]]:
-        """Yield the name and content of each file of a folder or packed chart."""
+        """Yield the name and content of each file of a directory or packed chart."""
         if path.is_dir():
-            # Helm follows links to folders. Folders count as files, so a loop hits the limit.
-            for folder, folders, files in os.walk(path, followlinks=True):
-                folders.sort()
+            # Helm follows links to directories. Directories count as files, so a loop hits the
+            # limit.
+            for directory, directories, files in os.walk(path, followlinks=True):
+                directories.sort()
                 self._consume_quota(0, path.name)
-                for file in filter(Path.is_file, (Path(folder, name) for name in sorted(files))):
+                for file in filter(Path.is_file, (Path(directory, name) for name in sorted(files))):
                     self._consume_quota(file.stat().st_size, path.name)
                     yield file.relative_to(path).as_posix(), file.read_bytes()
             return
@@ -435,7 +437,7 @@ class _ChartReader:
     def unpack_nested(self, name: str, data: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
         """Yield (name, content) of the file, or of each file in it if it's a `charts/*.tgz`.
 
-        An archive counts as a folder in the names: `charts/redis.tgz/values.yaml`.
+        An archive counts as a directory in the names: `charts/redis.tgz/values.yaml`.
         """
         if _PACKED_DEPENDENCY.search(name):
             if depth > _MAX_DEPTH:
@@ -446,7 +448,7 @@ class _ChartReader:
             yield name, data
 
     def _unpack(self, data: bytes, name: str) -> Iterator[tuple[str, bytes]]:
-        """Yield the files of a packed chart, without the name of their common folder."""
+        """Yield the files of a packed chart, without the name of their common directory."""
         try:
             with gzip.open(io.BytesIO(data)) as file:
                 content = file.read(self._bytes_left + 1)
@@ -557,14 +559,14 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     `db-2-1.0.0.tgz`, both `db` and `db-2`. If it has no version number, as in `redis-latest.tgz`,
     yield the text before each dash.
     """
-    file_or_folder = path.split("/")[1]
-    yield file_or_folder
-    if file_or_folder.endswith(".tgz"):
-        stem = file_or_folder.removesuffix(".tgz")
+    file_or_directory = path.split("/")[1]
+    yield file_or_directory
+    if file_or_directory.endswith(".tgz"):
+        stem = file_or_directory.removesuffix(".tgz")
         yield stem
         dashes = list(re.finditer(r"-v?\d", stem)) or re.finditer("-", stem)
         yield from (stem[: dash.start()] for dash in dashes)
-    elif path == f"charts/{file_or_folder}/Chart.yaml":
+    elif path == f"charts/{file_or_directory}/Chart.yaml":
         chart = _parse_yaml_map(data, path)
         yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
 
@@ -602,7 +604,7 @@ def _describe_outdated_copies(chart: Path, root: Path, visited: set[Path]) -> It
 
 @dataclass(frozen=True, slots=True)
 class _ChartContent:
-    """The parts of a chart that are equal in its folder and in its packed copy."""
+    """The parts of a chart that are equal in its directory and in its packed copy."""
 
     name: str
     version: str
@@ -632,7 +634,7 @@ def _describe_mismatch(
 
 
 def _read_content(path: Path, reader: _ChartReader) -> _ChartContent | None:
-    """Return the content of a folder or packed chart, or None if it isn't a valid chart."""
+    """Return the content of a directory or packed chart, or None if it isn't a valid chart."""
     with suppress(AgentRejected):
         files = dict(reader.read_files(path))
         names = files.keys() & set(list_chart_files(path)) if path.is_dir() else files
@@ -716,26 +718,26 @@ def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInf
 
 
 def unpack_artifact(archive: Path) -> Path:
-    """Return a folder with the files of an archive in the cache. Like Flux, it skips links."""
-    folder = archive.with_suffix(".files")
-    if not folder.is_dir():
+    """Return a directory with the files of an archive in the cache. Like Flux, it skips links."""
+    directory = archive.with_suffix(".files")
+    if not directory.is_dir():
         with make_staging_dir(archive.parent) as staging_dir:
             copy = staging_dir / "files"
-            _write_files(_ChartReader(has_top_folder=False).read_files(archive), copy)
-            _move_into_cache(copy, folder)
-    os.utime(folder)
-    return folder
+            _write_files(_ChartReader(has_top_directory=False).read_files(archive), copy)
+            _move_into_cache(copy, directory)
+    os.utime(directory)
+    return directory
 
 
-def _write_files(files: Iterable[tuple[str, bytes]], folder: Path) -> None:
-    folder.mkdir(mode=0o700)
+def _write_files(files: Iterable[tuple[str, bytes]], directory: Path) -> None:
+    directory.mkdir(mode=0o700)
     for name, content in files:
-        path = safe_join(folder, name)
+        path = safe_join(directory, name)
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
         except (FileExistsError, IsADirectoryError, NotADirectoryError):
-            raise AgentRejected(f"{name} of a chart is both a file and a folder") from None
+            raise AgentRejected(f"{name} of a chart is both a file and a directory") from None
 
 
 def _add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
@@ -782,9 +784,9 @@ def _copy_with_dependencies(
             local_charts.add(_find_local_chart(chart, root, dependency))
     if local_charts and not parents:
         # The ignored files weren't copied, so .helmignore is no longer needed. If it stayed, Helm
-        # would also apply its patterns to the dependency folders that are added below.
+        # would also apply its patterns to the dependency directories that are added below.
         (copy / HELMIGNORE).unlink(missing_ok=True)
-    # Copy each dependency once, even if it's listed under several aliases. The folder's name
+    # Copy each dependency once, even if it's listed under several aliases. The directory's name
     # doesn't matter, because Helm reads the dependency's name from its Chart.yaml.
     for number, source in enumerate(sorted(local_charts)):
         destination = charts / f"local-{number}-{source.name}"
@@ -803,13 +805,13 @@ def _find_local_chart(chart: Path, root: Path, dependency: Dependency) -> Path:
         raise AgentRejected(
             f"chart {chart.name} needs {dependency.name} from "
             f"{dependency.repository or 'an unknown repository'}, which is not in its charts/ "
-            "folder: run 'helm dependency build' and commit charts/, or use a packed chart"
+            "directory: run 'helm dependency build' and commit charts/, or use a packed chart"
         )
     relative = os.path.relpath(chart / dependency.location, root)
     path = safe_join_tree(root, relative)
     if not path.is_dir():
         raise AgentRejected(
-            f"chart {chart.name} needs {dependency.name}, but there is no folder {relative}"
+            f"chart {chart.name} needs {dependency.name}, but there is no directory {relative}"
         )
     return path
 

@@ -78,14 +78,14 @@ async def inspect_helm(path: Path) -> HelmBinary:
 
 @dataclass(frozen=True, slots=True)
 class HelmClient:
-    """Runs helm commands in the scratch directory `folder`.
+    """Runs helm commands in the scratch directory `directory`.
 
     `network` decides which hosts helm may connect to. If it's None, helm has no network access.
     `credentials` are sent to helm's standard input: see `with_credentials`.
     """
 
     binary: HelmBinary
-    folder: Path
+    directory: Path
     timeout: timedelta = RENDER_TIMEOUT
     network: Network | None = None
     credentials: bytes | None = field(default=None, repr=False)
@@ -106,10 +106,10 @@ class HelmClient:
         )
         argv = [str(self.binary.path), *arguments]
         run_process = run if self.network is None else self.network.run
-        env = _make_environment(self.folder)
+        env = _make_environment(self.directory)
         stdin = stdin or self.credentials
         try:
-            return await run_process(argv, limits=limits, cwd=self.folder, env=env, stdin=stdin)
+            return await run_process(argv, limits=limits, cwd=self.directory, env=env, stdin=stdin)
         except Unavailable as error:
             raise AgentUnavailable(error.message) from error
         except InvalidRequest as error:
@@ -135,9 +135,9 @@ class HelmClient:
         return replace(self, timeout=max(self.timeout, _NETWORK_TIMEOUT), network=network)
 
 
-def _make_environment(folder: Path) -> Mapping[str, str]:
+def _make_environment(directory: Path) -> Mapping[str, str]:
     """Return variables that isolate helm from the user's plug-ins, credentials and repositories."""
-    home = folder / "home"
+    home = directory / "home"
     return {
         "HOME": str(home),
         "HELM_CACHE_HOME": str(home / "cache"),
@@ -145,7 +145,7 @@ def _make_environment(folder: Path) -> Mapping[str, str]:
         "HELM_DATA_HOME": str(home / "data"),
         "HELM_PLUGINS": str(home / "plugins"),
         "KUBECONFIG": str(home / "no-kubeconfig"),
-        "TMPDIR": str(folder),
+        "TMPDIR": str(directory),
         **GO_MEMORY_ENV,
     }
 

@@ -46,7 +46,7 @@ class HelmConfig(BaseModel):
     model_config = STRICT
 
     chart: OneLine
-    """A folder, a packed chart, an OCI reference, or a name in a chart repository."""
+    """A directory, a packed chart, an OCI reference, or a name in a chart repository."""
     repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
     """A git repository, an OCI registry or a chart repository. Default: this repository."""
     revision: Revision | None = None
@@ -134,7 +134,7 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     """Return the chart to pull, or None if `chart` is a path.
 
     An http(s) `repoURL` is a chart repository if `chart` is a bare name and the URL doesn't end
-    in .git. Otherwise it's a git repository: for example, `chart: ./web` is a folder in it.
+    in .git. Otherwise it's a git repository: for example, `chart: ./web` is a directory in it.
     """
     version, chart, url = config.revision or "", config.chart, config.repository
     registry = parse_url_or_path(chart) if "://" in chart else None

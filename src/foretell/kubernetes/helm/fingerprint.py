@@ -17,7 +17,7 @@ from foretell.model.digest import digest
 from foretell.text.nested import find_strings, get_maps
 from foretell.text.versions import IMAGE, VERSION
 
-_CHART_FOLDER = re.compile(r"(?>charts/[^/]++/)*+")
+_CHART_DIRECTORY = re.compile(r"(?>charts/[^/]++/)*+")
 _NOT_FOR_TEMPLATES = re.compile(
     r"(?:Chart|requirements)\.(?:yaml|lock)|values\.(?:yaml|schema\.json)|\.helmignore|OWNERS"
     r"|LICENSE|[^/]*\.md(?:\.gotmpl)?|(?:ci|docs|tests|unittests)/.*"
@@ -27,7 +27,7 @@ _DATA_FILE = re.compile(
     r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
     r".*\.(?:ya?ml|json)"
 )
-_GLOB_OF_TOP_FOLDER = re.compile(rb"""Files\.Glob\s++["`]\*""")
+_GLOB_OF_TOP_DIRECTORY = re.compile(rb"""Files\.Glob\s++["`]\*""")
 _LITERAL = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?' + rb"|'[^'\n]*+'?"
 ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
 """Matches from `{{` to its `}}`. A string or a comment in between can have those braces too."""
@@ -56,9 +56,9 @@ class ChartFingerprint:
 def fingerprint_chart(
     files: Mapping[str, bytes], definitions: Mapping[str, Mapping[str, Any]]
 ) -> ChartFingerprint:
-    """Return the fingerprint of a chart's files, in which a packed dependency is a folder.
+    """Return the fingerprint of a chart's files, in which a packed dependency is a directory.
 
-    `definitions` has the content of each Chart.yaml by its folder.
+    `definitions` has the content of each Chart.yaml by its directory.
     """
     parts: list[tuple[str, str]] = []
     code: dict[tuple[str, str], str] = {}
@@ -69,9 +69,9 @@ def fingerprint_chart(
         b"Files" in content for path, content in files.items() if "templates/" in path
     )
     for path, content in files.items():
-        folder = _CHART_FOLDER.findall(path)[0]
-        name = path.removeprefix(folder)
-        location = f"{folder.count('/')}:{definitions.get(folder, {}).get('name')}/{name}"
+        directory = _CHART_DIRECTORY.findall(path)[0]
+        name = path.removeprefix(directory)
+        location = f"{directory.count('/')}:{definitions.get(directory, {}).get('name')}/{name}"
         is_code = not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused)
         if is_code:
             parts.append((location, hashlib.sha256(content).hexdigest()))
@@ -114,7 +114,7 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
     """Return the YAML and JSON files of a chart that its templates don't seem to read.
 
     Such a file is usually for `helm --values`. A template reads a file through `.Files`, and has
-    the file's name or its folder in its own text or in the default values.
+    the file's name or its directory in its own text or in the default values.
     """
     candidates = [path for path in files if is_data_file(path)]
     if not candidates:
@@ -125,10 +125,10 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
         return set(candidates)
     unused = set()
     for path in candidates:
-        folder, separator, _ = path.partition("/")
-        start = (folder + separator).encode(errors="replace")
+        directory, separator, _ = path.partition("/")
+        start = (directory + separator).encode(errors="replace")
         is_named = any(before + start in text for before in (b'"', b"`", b"'", b" "))
-        if not (is_named or (not posixpath.dirname(path) and _GLOB_OF_TOP_FOLDER.search(text))):
+        if not (is_named or (not posixpath.dirname(path) and _GLOB_OF_TOP_DIRECTORY.search(text))):
             unused.add(path)
     return unused
 

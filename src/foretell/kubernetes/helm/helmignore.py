@@ -1,4 +1,4 @@
-"""List the files that Helm loads from a chart's folder, without those in `.helmignore`."""
+"""List the files that Helm loads from a chart's directory, without those in `.helmignore`."""
 
 import os
 import re
@@ -25,13 +25,13 @@ class _Pattern:
 
     matches_name: Callable[[str], bool]
     is_negated: bool
-    only_matches_folders: bool
+    only_matches_directories: bool
     matches_whole_path: bool
 
-    def excludes(self, name: str, *, is_folder: bool) -> bool:
+    def excludes(self, name: str, *, is_directory: bool) -> bool:
         """Return whether Helm skips this path. Unlike in git, `!a` skips everything but `a`."""
         name = name if self.matches_whole_path else name.rpartition("/")[2]
-        matches = (is_folder or not self.only_matches_folders) and self.matches_name(name)
+        matches = (is_directory or not self.only_matches_directories) and self.matches_name(name)
         return matches != self.is_negated
 
 
@@ -45,12 +45,12 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
     def is_included(path: Path) -> bool:
         name = os.fsencode(path.relative_to(chart)).decode(errors="replace")
-        is_folder = path.is_dir()
-        return not any(pattern.excludes(name, is_folder=is_folder) for pattern in patterns)
+        is_directory = path.is_dir()
+        return not any(pattern.excludes(name, is_directory=is_directory) for pattern in patterns)
 
-    for folder, folders, files in os.walk(chart, followlinks=True):
-        folders[:] = [name for name in folders if is_included(Path(folder, name))]
-        for path in (Path(folder, name) for name in files):
+    for directory, directories, files in os.walk(chart, followlinks=True):
+        directories[:] = [name for name in directories if is_included(Path(directory, name))]
+        for path in (Path(directory, name) for name in files):
             relative = path.relative_to(chart).as_posix()
             if not path.exists():  # Helm fails even if the link itself is ignored
                 raise AgentRejected(
@@ -62,14 +62,16 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
 
 def make_ignore_check(helmignore: bytes) -> Callable[[str], bool]:
-    """Return a function that says whether Helm skips a file of the chart, or a folder above it."""
+    """Return a predicate for whether Helm skips a file of the chart, or a directory above it."""
     patterns = list(_parse_patterns(helmignore, ""))
 
     def is_ignored(file: str) -> bool:
         name = os.fsencode(file).decode(errors="replace")
         paths = (name, *map(str, Path(name).parents[:-1]))
         return any(
-            pattern.excludes(path, is_folder=path != name) for path in paths for pattern in patterns
+            pattern.excludes(path, is_directory=path != name)
+            for path in paths
+            for pattern in patterns
         )
 
     return is_ignored

@@ -30,29 +30,31 @@ def _add_chart(reads: Reads, path: str) -> tuple[bool, frozenset[str]]:
 
     Return whether it has no other dependencies, and the data files that no template seems to read.
     """
-    pending, folders, is_local = [path], set[str](), True
+    pending, directories, is_local = [path], set[str](), True
     unused = set[str]()
     while pending:
-        folder = reads.add(pending.pop())
-        if folder is None or folder in folders:
+        directory = reads.add(pending.pop())
+        if directory is None or directory in directories:
             continue
-        folders.add(folder)
+        directories.add(directory)
         try:
-            unused |= _find_unused_files(reads, _add_files(reads, folder))
-            locations = list(_list_dependency_locations(reads, folder))
+            unused |= _find_unused_files(reads, _add_files(reads, directory))
+            locations = list(_list_dependency_locations(reads, directory))
         except AgentRejected:
-            reads.add_possible_inputs(folder)
+            reads.add_possible_inputs(directory)
             continue
-        pending += (posixpath.join(folder, item) for item in locations if item is not None)
+        pending += (posixpath.join(directory, item) for item in locations if item is not None)
         is_local = is_local and None not in locations
     return is_local, frozenset(unused)
 
 
-def _add_files(reads: Reads, folder: str) -> dict[str, str]:
+def _add_files(reads: Reads, directory: str) -> dict[str, str]:
     """Record each file that Helm loads. Return their paths by their names in the chart."""
     loaded = {}
-    files = {posixpath.relpath(path, folder or "."): path for path in reads.list_files(folder)}
-    ignore_file = reads.add(posixpath.join(folder, HELMIGNORE))
+    files = {
+        posixpath.relpath(path, directory or "."): path for path in reads.list_files(directory)
+    }
+    ignore_file = reads.add(posixpath.join(directory, HELMIGNORE))
     is_ignored = make_ignore_check(read_input(reads.root, ignore_file) if ignore_file else b"")
     for name, path in files.items():
         if (reads.root / path).is_symlink():
@@ -68,9 +70,9 @@ def _find_unused_files(reads: Reads, paths: Mapping[str, str]) -> set[str]:
     return {paths[name] for name in find_unused_data_files(files)}
 
 
-def _list_dependency_locations(reads: Reads, folder: str) -> Iterator[str | None]:
+def _list_dependency_locations(reads: Reads, directory: str) -> Iterator[str | None]:
     """Yield the `file://` path of each dependency, or None if it has none."""
-    paths = {name: reads.add(posixpath.join(folder, name)) for name in METADATA_FILES}
+    paths = {name: reads.add(posixpath.join(directory, name)) for name in METADATA_FILES}
     metadata = {name: read_input(reads.root, path) for name, path in paths.items() if path}
     for dependency in read_dependencies(metadata):
         yield str(dependency.location) if isinstance(dependency.location, Path) else None

@@ -56,7 +56,7 @@ def _pack(files: Mapping[str, bytes]) -> bytes:
                 name.endswith(SCHEMA_FILE) and name.replace(SCHEMA_FILE, "Chart.yaml") in files
             )
             if not is_schema:
-                # Helm would take the folder of a packed dependency for an archive.
+                # Helm would take the directory of a packed dependency for an archive.
                 member = tarfile.TarInfo("chart/" + name.replace(".tgz/", "/"))
                 member.size = len(content)
                 archive.addfile(member, io.BytesIO(content))

@@ -7,7 +7,7 @@ from typing import Any
 from foretell.engine.agent.placeholders import mask_deployed_secrets
 from foretell.errors import InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
-from foretell.kubernetes.diff.releases import split_crds_folder
+from foretell.kubernetes.diff.releases import split_crds_directory
 from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.text.nested import get_map
 from foretell.text.yaml import dump, load_documents
@@ -93,7 +93,7 @@ def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]
 
     Also drops the objects of `crds/`, and moves the text values of Secrets to `stringData`.
     """
-    templates, _ = split_crds_folder(rendered)
+    templates, _ = split_crds_directory(rendered)
     try:
         text = "\n---\n".join(map(dump, _parse_objects(templates)))
     except InvalidRequest:

@@ -19,7 +19,7 @@ from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Not
 from foretell.kubernetes.diff.releases import (
     ChartVersion,
     correct_source_comments,
-    split_crds_folder,
+    split_crds_directory,
 )
 from foretell.kubernetes.helm.apis import APIS_NOTE, list_built_in_apis
 from foretell.kubernetes.helm.chart import (
@@ -54,7 +54,7 @@ from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.network import Network
 from foretell.system.process import CompletedProcess
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.tool_log import explain_tools
 from foretell.system.tree import safe_join
 from foretell.text.nested import FieldPath, find_strings, format_path, get_map, get_maps
@@ -331,7 +331,7 @@ class HelmRenderer:
         again = replace(inputs, skips_schema_validation=True)
         with explain_tools("again, because the chart may render random values"):
             other_renders = await self._render_again(tools, binary, again, other_revision)
-        templates, crds = split_crds_folder(text)
+        templates, crds = split_crds_directory(text)
         lines = set(templates.splitlines())
         most_different = max(
             other_renders,
@@ -372,8 +372,8 @@ class HelmRenderer:
         )
         renders = []
         for archive in archives:
-            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
-                path = Path(folder, "chart.tgz")
+            with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
+                path = Path(directory, "chart.tgz")
                 path.write_bytes(archive)
                 copy = replace(inputs, chart=replace(chart, path=path))
                 renders.append(await self._run_helm(binary, copy, revision))
@@ -389,15 +389,17 @@ class HelmRenderer:
         self, binary: HelmBinary, inputs: HelmInputs, revision: int, *options: str
     ) -> str:
         async with self._semaphore:
-            with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
+            with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
                 self.run_count += 1
-                helm = HelmClient(binary, Path(folder), inputs.timeout)
+                helm = HelmClient(binary, Path(directory), inputs.timeout)
                 path = inputs.chart.path
                 if revision > 1:
-                    path = await asyncio.to_thread(copy_with_revision, path, helm.folder, revision)
+                    path = await asyncio.to_thread(
+                        copy_with_revision, path, helm.directory, revision
+                    )
                 completed = await _run_template(helm, inputs, path, *options)
             if completed.returncode != 0:
-                paths = {path: path.name, helm.folder: ""}
+                paths = {path: path.name, helm.directory: ""}
                 if inputs.chart.root:  # helm names the target of a link
                     paths = {inputs.chart.root.resolve(): "", **paths}
                 reason = format_helm_error(completed, paths)
@@ -449,9 +451,9 @@ async def read_live_release(
     """
     kubeconfig = config.kubeconfig or ""
     check_kubeconfig(kubeconfig)
-    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
+    with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as name:
         helm = HelmClient(binary, Path(name), config.timeout).with_network(network)
-        helm = helm.with_credentials(helm.folder / _KUBECONFIG, kubeconfig)
+        helm = helm.with_credentials(helm.directory / _KUBECONFIG, kubeconfig)
         query = partial(_query_release, helm, release_name, config.namespace)
         history = json.loads(await query("history", "--output=json") or "[]")
         if not history or history[-1]["status"] == "uninstalled":
@@ -478,11 +480,14 @@ async def _query_release(
 ) -> str | None:
     """Return helm's output for a release, or None if there is no such release."""
     completed = await helm.run(
-        *arguments, release, f"--namespace={namespace}", f"--kubeconfig={helm.folder / _KUBECONFIG}"
+        *arguments,
+        release,
+        f"--namespace={namespace}",
+        f"--kubeconfig={helm.directory / _KUBECONFIG}",
     )
     if completed.returncode == 0:
         return completed.stdout.decode("utf-8", "replace")
-    reason = format_helm_error(completed, [helm.folder])
+    reason = format_helm_error(completed, [helm.directory])
     if "release: not found" in reason:
         return None
     message = (

@@ -14,10 +14,10 @@ from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 _TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
 
 
-def copy_with_revision(chart: Path, folder: Path, revision: int) -> Path:
-    """Copy a chart into `folder`, and return the copy. `read_chart` must have accepted it."""
+def copy_with_revision(chart: Path, directory: Path, revision: int) -> Path:
+    """Copy a chart into `directory`, and return the copy. `read_chart` must have accepted it."""
     template = b'{{ $_ := set .Release "Revision" %d }}' % revision
-    copy = folder / "revised" / chart.name
+    copy = directory / "revised" / chart.name
     if chart.is_dir():
         for name in set(list_chart_files(chart)) - {HELMIGNORE}:
             (copy / name).parent.mkdir(parents=True, exist_ok=True)

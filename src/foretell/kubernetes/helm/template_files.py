@@ -12,8 +12,8 @@ TemplateFiles = Mapping[tuple[str, str], str]
 """Maps an object's (kind, name) to the path of the template that renders it."""
 
 
-def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
-    """Return the template of each object in helm's output, if it is a file in `folder`.
+def find_template_files(text: str, chart: Chart, directory: str) -> TemplateFiles:
+    """Return the template of each object in helm's output, if it is a file in `directory`.
 
     Leaves out the templates of packed and pulled dependencies.
     """
@@ -27,7 +27,7 @@ def find_template_files(text: str, chart: Chart, folder: str) -> TemplateFiles:
             continue
         match document.value:
             case {"kind": str(kind), "metadata": {"name": str(name)}}:
-                path = f"{folder}/{comment.removeprefix(_SOURCE_COMMENT).partition('/')[2]}"
+                path = f"{directory}/{comment.removeprefix(_SOURCE_COMMENT).partition('/')[2]}"
                 if safe_join(chart.root, path).is_file():
                     files[kind, name] = path
             case _:

@@ -20,7 +20,7 @@ ValuePath = tuple[str, ...]
 _REFERENCE = re.compile(rb'\.Values\b((?>\.\w++)*+)|\.Subcharts\b|"Values"')
 _CONDITION = re.compile(rb"if [$.\w ]{1,200}+-?\}\}")
 """A condition without a function that could look into a map."""
-_CHART_FOLDER = re.compile(r"(?>charts/[^/]++/)*+")
+_CHART_DIRECTORY = re.compile(r"(?>charts/[^/]++/)*+")
 _MIN_TYPO_LENGTH = 5
 
 
@@ -33,7 +33,7 @@ class ValueReads:
 
 
 class ReadsCollector:
-    """Collects the references in a chart's files, by the folder of their chart or dependency."""
+    """Collects the references in a chart's files, by the directory of their chart or dependency."""
 
     def __init__(self) -> None:
         self._paths = defaultdict[str, dict[ValuePath, bool]](dict)
@@ -41,25 +41,25 @@ class ReadsCollector:
     def add(self, name: str, content: bytes) -> None:
         """Search a file. Any file counts, because `tpl` also renders values and other files."""
         if b"Values" in content and not name.endswith(".md"):
-            paths = self._paths[_CHART_FOLDER.findall(name)[0]]
+            paths = self._paths[_CHART_DIRECTORY.findall(name)[0]]
             paths |= {path: paths.get(path, False) for path in _list_references(content)}
             paths |= dict.fromkeys(_list_references(_CONDITION.sub(b"", content)), True)
 
     def finish(self, definitions: Mapping[str, Mapping[str, Any]]) -> ValueReads:
-        """Return the reads. `definitions` has the content of each Chart.yaml by its folder."""
+        """Return the reads. `definitions` has the content of each Chart.yaml by its directory."""
         reads = list(self._list_reads(definitions, ""))
         named = (path[:length] for path, _ in reads for length in range(1, len(path) + 1))
         return ValueReads(frozenset(named), frozenset(path for path, is_open in reads if is_open))
 
     def _list_reads(
-        self, definitions: Mapping[str, Mapping[str, Any]], folder: str
+        self, definitions: Mapping[str, Mapping[str, Any]], directory: str
     ) -> Iterator[tuple[ValuePath, bool]]:
-        yield from self._paths[folder].items()
-        entries = get_maps(definitions[folder], "dependencies")
+        yield from self._paths[directory].items()
+        entries = get_maps(definitions[directory], "dependencies")
         for condition in find_strings([entry.get("condition") for entry in entries]):
             yield from ((tuple(path.strip().split(".")), False) for path in condition.split(","))
         for child, definition in definitions.items():
-            if not child or posixpath.join(folder, "charts") != posixpath.dirname(child[:-1]):
+            if not child or posixpath.join(directory, "charts") != posixpath.dirname(child[:-1]):
                 continue
             reads, name = list(self._list_reads(definitions, child)), definition.get("name")
             if definition.get("type") == "library" or name == "common":  # it gets its user's values

@@ -30,7 +30,7 @@ from foretell.kubernetes.helmfile.releases import (
     read_releases,
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs
-from foretell.kubernetes.sources.config import FolderConfig, make_config_reader
+from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
 from foretell.model.diagnostic import Diagnostic
@@ -49,7 +49,7 @@ _NO_RELEASE = RenderProblem(
 )
 
 
-class HelmfileConfig(FolderConfig):
+class HelmfileConfig(DirectoryConfig):
     """The keys in `docs/reference/agents.md`."""
 
     environment: OneLine = "default"
@@ -57,7 +57,7 @@ class HelmfileConfig(FolderConfig):
 
     @field_validator("exclude", "images", "kustomization", "substitute", "helm")
     @classmethod
-    def _reject_folder_key(cls, value: object) -> object:
+    def _reject_directory_key(cls, value: object) -> object:
         raise ValueError("this key doesn't apply to a helmfile: remove it")
 
 
@@ -76,7 +76,7 @@ class HelmfileAgent(ManifestsAgent):
 
     async def list_sources(
         self,
-        sides: ConfiguredSides[FolderConfig],
+        sides: ConfiguredSides[DirectoryConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
     ) -> Sequence[Sequence[ObjectSource]]:
@@ -115,7 +115,7 @@ class HelmfileAgent(ManifestsAgent):
 
     async def _compute_sides(
         self,
-        sides: ConfiguredSides[FolderConfig],
+        sides: ConfiguredSides[DirectoryConfig],
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
     ) -> list[ReleaseSet]:

@@ -41,7 +41,7 @@ from foretell.secrets.masking import Secrets
 from foretell.system.landlock import ELF_MAGIC, OpenedFiles, can_confine, confine
 from foretell.system.process import CompletedProcess, Limits, run
 from foretell.system.reads import Reads
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import HELM, HELMFILE, ExternalTool
 from foretell.system.tree import safe_join
 from foretell.text.wording import shorten
@@ -95,9 +95,9 @@ class Build:
 
 @dataclass(slots=True)
 class _Command:
-    """Runs `helmfile build` on the `copy`. `folder` is for its temporary folders.
+    """Runs `helmfile build` on the `copy`. `directory` is for its temporary directories.
 
-    `file` is the helmfile or its folder. `bin_dir` is its PATH, with links to `helm`.
+    `file` is the helmfile or its directory. `bin_dir` is its PATH, with links to `helm`.
     """
 
     argv: Sequence[str]
@@ -105,7 +105,7 @@ class _Command:
     helm: Path
     bin_dir: Path
     copy: Path
-    folder: Path
+    directory: Path
     timeout: timedelta
     has_template_link: bool = False
 
@@ -126,14 +126,14 @@ class _Command:
             "HOME": "/nonexistent",
             **dict.fromkeys(variables, "true"),
             "PATH": str(self.bin_dir),
-            "TMPDIR": str(self.folder),
-            "HELMFILE_CACHE_HOME": str(self.folder),
+            "TMPDIR": str(self.directory),
+            "HELMFILE_CACHE_HOME": str(self.directory),
             **GO_MEMORY_ENV,
         }
         file = self.template_link if self.has_template_link else self.file
         argv = [*self.argv, f"--file={file}", "build", *arguments]
         if can_confine():
-            argv = confine(argv, read=[self.copy], scratch=[self.folder], execute=[self.helm])
+            argv = confine(argv, read=[self.copy], scratch=[self.directory], execute=[self.helm])
         return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
 
     async def run_with_any_helm(self) -> CompletedProcess:
@@ -172,7 +172,7 @@ async def build_helmfile(
     *,
     tries_variables: bool,
 ) -> Build:
-    """Evaluate the file or folder `path` of the checkout `root`.
+    """Evaluate the file or directory `path` of the checkout `root`.
 
     With `tries_variables`, it runs once more to find out `has_hidden_variable`.
     Raises AgentRejected if the path doesn't exist, and MachineFailure.
@@ -182,19 +182,19 @@ async def build_helmfile(
     if not (can_confine() or tools.settings.runs_unconfined_helmfile):
         return Build(failure=_CANNOT_CONFINE)
     helmfile, helm = [await _find_binary(tools, name) for name in (HELMFILE, HELM)]
-    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as name:
+    with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as name:
         parent = Path(name).resolve()
-        copy, folder, bin_dir = parent / "repository", parent / "temporary", parent / "bin"
-        folders, edited = await tools.isolation.run(_copy_checkout, root, copy)
+        copy, directory, bin_dir = parent / "repository", parent / "temporary", parent / "bin"
+        directories, edited = await tools.isolation.run(_copy_checkout, root, copy)
         bin_dir.mkdir()
-        folder.mkdir()
-        (folder / "Chart.yaml").touch()
+        directory.mkdir()
+        (directory / "Chart.yaml").touch()
         # With this chart in place of all others, helmfile neither pulls nor converts any.
-        argv = [str(helmfile), f"--chart={folder}", f"--environment={environment}"]
-        command = _Command(argv, copy / path, helm, bin_dir, copy, folder, timeout)
+        argv = [str(helmfile), f"--chart={directory}", f"--environment={environment}"]
+        command = _Command(argv, copy / path, helm, bin_dir, copy, directory, timeout)
         try:
             if can_confine():
-                with closing(OpenedFiles(copy, folders)) as watch:
+                with closing(OpenedFiles(copy, directories)) as watch:
                     outputs = await _run_twice(tools, command)
                     opened = frozenset(x.removesuffix(ORIGINAL_SUFFIX) for x in watch.list_paths())
             else:
@@ -278,21 +278,21 @@ def _fails_deployment(build: Build, message: str) -> bool:
 
 
 def _copy_checkout(root: Path, copy: Path) -> tuple[list[str], dict[str, EditedFile]]:
-    """Return the folders of the copy, and the files that use something that a plan lacks."""
-    folders, edited = [""], {}
-    for folder in folders:
-        (copy / folder).mkdir()
-        for entry in list(os.scandir(root / folder)):
-            path = posixpath.join(folder, entry.name)
+    """Return the directories of the copy, and the files that use something that a plan lacks."""
+    directories, edited = [""], {}
+    for directory in directories:
+        (copy / directory).mkdir()
+        for entry in list(os.scandir(root / directory)):
+            path = posixpath.join(directory, entry.name)
             if entry.name == ".git":
                 continue
             if entry.is_symlink():
                 (copy / path).symlink_to(os.readlink(entry))
             elif entry.is_dir():
-                folders.append(path)
+                directories.append(path)
             elif entry.is_file() and (file := _copy_file(Path(entry), copy / path)):
                 edited[path] = replace(file, text="")
-    return folders, edited
+    return directories, edited
 
 
 def _copy_file(source: Path, destination: Path) -> EditedFile | None:

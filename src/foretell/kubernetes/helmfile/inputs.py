@@ -15,7 +15,7 @@ from foretell.system.reads import Reads, list_paths_to_parents
 from foretell.text.paths import find_reachable
 
 _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|include|ref\+")
-"""Matches in a file whose paths may start at its own folder, such as a nested helmfile."""
+"""Matches in a file whose paths may start at its own directory, such as a nested helmfile."""
 _RELEASE_FIELD = r"\{\{-? *+\.Release\.(?:Name|Namespace) *+-?\}\}"
 _PATH_BY_RELEASE = re.compile(
     rf"(?<![\w./-])(?:\.\./)(?>[\w./-]|{_RELEASE_FIELD}){{1,300}}+(?![{{$*%])"
@@ -32,17 +32,17 @@ _NAME = re.compile(r"[\w.-]++")
 
 
 def add_possible_inputs(reads: Reads, path: str) -> None:
-    """Record the helmfile's folder, and all that its files name as `../…`, recursively.
+    """Record the helmfile's directory, and all that its files name as `../…`, recursively.
 
     A path in a base or a values file starts at the helmfile that uses it. So each one is tried
-    from every folder that may have a helmfile.
+    from every directory that may have a helmfile.
 
     A helmfile that bootstraps a cluster often takes each release's values from a path such as
     `../apps/NAMESPACE/NAME/…`. That counts only for the names that the helmfile has.
     """
     start = reads.add(path) or ""
-    own_folder = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
-    _add_reachable_files(reads, start, own_folder, named_paths=None)
+    own_directory = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
+    _add_reachable_files(reads, start, own_directory, named_paths=None)
 
 
 def add_named_inputs(reads: Reads, path: str) -> None:
@@ -97,42 +97,44 @@ class _NamedPaths:
 
 
 def _add_reachable_files(
-    reads: Reads, start: str, own_folder: str, named_paths: _NamedPaths | None
+    reads: Reads, start: str, own_directory: str, named_paths: _NamedPaths | None
 ) -> None:
-    folders = {own_folder}
+    directories = {own_directory}
     references, words, visited = {""}, {"default"}, set[str]()
-    other_helmfiles = _list_other_helmfiles(reads, start, own_folder)
+    other_helmfiles = _list_other_helmfiles(reads, start, own_directory)
     while True:
-        patterns = {posixpath.join(folder, name) for folder in folders for name in references}
+        patterns = {
+            posixpath.join(directory, name) for directory in directories for name in references
+        }
         if named_paths:
             patterns = (patterns - {""}) | named_paths.patterns
         files = {file for pattern in patterns for file in _add_files(reads, pattern, words)}
         if files <= visited:
             return
         for file in files - visited:
-            content, folder = read_input(reads.root, file), posixpath.dirname(file)
+            content, directory = read_input(reads.root, file), posixpath.dirname(file)
             is_state = file.endswith(_STATE_SUFFIXES) and "/templates/" not in file
             if is_state and _HAS_OWN_PATHS.search(content):
-                folders.add(folder)
+                directories.add(directory)
             if named_paths:
                 named_paths.add_file(file, is_state=is_state)
-            names_releases = b"releases:" in content or file.startswith(own_folder)
+            names_releases = b"releases:" in content or file.startswith(own_directory)
             if is_state and names_releases and file not in other_helmfiles:
                 words.update(_NAME.findall(content.decode(errors="replace")))
             for name in (
                 _list_references(content.decode(errors="replace")) if b".." in content else ()
             ):
-                references.update((name, posixpath.join("/", folder, name)))
+                references.update((name, posixpath.join("/", directory, name)))
         visited |= files
 
 
-def _list_other_helmfiles(reads: Reads, start: str, folder: str) -> set[str]:
-    """Return the helmfiles beside `start` that nothing in their folder can include."""
-    if start == folder or b"{{" in read_input(reads.root, start):  # a template can read any file
+def _list_other_helmfiles(reads: Reads, start: str, directory: str) -> set[str]:
+    """Return the helmfiles beside `start` that nothing in their directory can include."""
+    if start == directory or b"{{" in read_input(reads.root, start):  # a template can read any file
         return set()
     texts = {
         path: read_input(reads.root, path)
-        for path in reads.list_files(folder)
+        for path in reads.list_files(directory)
         if path.endswith(_STATE_SUFFIXES)
     }
     if any(_INCLUDES_ANY_FILE.search(text) for text in texts.values()):
@@ -146,7 +148,7 @@ def _list_other_helmfiles(reads: Reads, start: str, folder: str) -> set[str]:
 
 
 def _list_references(text: str) -> Iterator[str]:
-    """Yield the paths to other folders. Those that vary by release keep their variables."""
+    """Yield the paths to other directories. Those that vary by release keep their variables."""
     by_release = [path for path in _PATH_BY_RELEASE.findall(text) if _VARIABLE.search(path)]
     yield from by_release
     for path in by_release:
@@ -155,16 +157,16 @@ def _list_references(text: str) -> Iterator[str]:
 
 
 def _add_files(reads: Reads, pattern: str, words: Set[str]) -> Iterator[str]:
-    """Record and yield the files that a path may stand for. A leading `/` means the top folder."""
+    """Record and yield the files that a path may stand for. A leading `/` means the root."""
     pattern = pattern.removeprefix("/")
     start, *others = _VARIABLE.split(pattern)
     if not others:
         yield from reads.add_files(pattern)
         return
-    folder = reads.add(posixpath.dirname(start))
+    directory = reads.add(posixpath.dirname(start))
     steps = [_VARIABLE.split(step) for step in pattern.split("/")[start.count("/") :]]
-    for file in reads.list_files(folder) if folder is not None else ():
-        names = file.removeprefix(folder or "").lstrip("/").split("/")
+    for file in reads.list_files(directory) if directory is not None else ():
+        names = file.removeprefix(directory or "").lstrip("/").split("/")
         if all(_may_match(step, name, words) for step, name in zip(steps, names, strict=False)):
             yield from reads.add_files(file)
 

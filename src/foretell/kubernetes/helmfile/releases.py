@@ -20,14 +20,14 @@ from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
 from foretell.kubernetes.helmfile.values_files import UNREADABLE_KEY, State
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     DeploySpec,
-    Folder,
+    Directory,
     GitPath,
     Release,
     RemoteChart,
@@ -154,7 +154,7 @@ class ReleaseSet:
 
 def read_releases(root: Path, path: str, namespace: str, build: Build) -> ReleaseSet:
     """Return the releases of the helmfile at `path`. `namespace` is the default namespace."""
-    folder = path if (root / path).is_dir() else posixpath.dirname(path)
+    directory = path if (root / path).is_dir() else posixpath.dirname(path)
     if build.failure:
         problem = RenderProblem(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
         return ReleaseSet(opened=build.opened, failure=problem)
@@ -164,7 +164,7 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     repositories = [
         item for state in build.states for item in state.fields.get_maps("repositories")
     ]
-    releases, parts = list[HelmfileRelease](), list(_list_unknown_inputs(build, folder))
+    releases, parts = list[HelmfileRelease](), list(_list_unknown_inputs(build, directory))
     needs = {name for file in build.edited.values() for name in file.needs}
     has_placeholders = bool(needs)
     for state in build.states:
@@ -181,16 +181,16 @@ def read_releases(root: Path, path: str, namespace: str, build: Build) -> Releas
     return ReleaseSet(releases, parts, build.opened | reads.paths, frozenset(needs), uses=uses)
 
 
-def _list_unknown_inputs(build: Build, folder: str) -> Iterator[UnknownPart]:
-    folders = sorted({folder, *(posixpath.dirname(state.file) for state in build.states)})
+def _list_unknown_inputs(build: Build, directory: str) -> Iterator[UnknownPart]:
+    directories = sorted({directory, *(posixpath.dirname(state.file) for state in build.states)})
     for path, file in build.edited.items():
         if EXEC in file.needs:
             reason = f"{path} calls `exec`, which a plan never runs"
-            yield _make_part(reason, Reason.PLUGIN, paths=(path, *folders))
+            yield _make_part(reason, Reason.PLUGIN, paths=(path, *directories))
         if ENCRYPTED in file.needs:
             yield _make_part(f"{path} is encrypted", Reason.ENCRYPTED, paths=(path,))
         for name in file.references:
-            paths = tuple(posixpath.join(start, name) for start in folders)
+            paths = tuple(posixpath.join(start, name) for start in directories)
             yield _make_part(
                 f"{path} has a secret reference to a file", Reason.ENCRYPTED, paths=paths
             )
@@ -343,7 +343,7 @@ class _Translator:
 
     def _read_source(
         self, fields: Fields, namespace: str, values: Mapping[str, Any]
-    ) -> Release | Folder:
+    ) -> Release | Directory:
         if undeclared := _RELEASE.check(fields):
             raise NotRenderable(f"{undeclared[0]} isn't supported")
         options = set[str]()
@@ -354,11 +354,11 @@ class _Translator:
             options |= own if key != "diffArgs" else set()
         chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
         if isinstance(chart, GitPath):
-            folder = self.reader.find(chart.path)
-            if folder.is_dir() and not is_chart(folder):
-                if values or any(folder.rglob("*.gotmpl")):
+            directory = self.reader.find(chart.path)
+            if directory.is_dir() and not is_chart(directory):
+                if values or any(directory.rglob("*.gotmpl")):
                     raise NotRenderable(f"{chart.path} isn't a chart, but has values or templates")
-                return Folder(chart)
+                return Directory(chart)
         return Release(
             chart,
             fields.get_str("name"),

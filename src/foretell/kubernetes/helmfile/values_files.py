@@ -67,10 +67,10 @@ def create_unused_files(copy: Path, states: Sequence[State]) -> None:
     for state in states:
         for release in state.fields.get_maps("releases"):
             names = unused if release.value.get("installed") is False else used
-            prefix, folder = release.get_str("valuesPathPrefix"), os.path.dirname(state.file)
+            prefix, directory = release.get_str("valuesPathPrefix"), os.path.dirname(state.file)
             for entry in (entry for key in _KEYS for entry in release.value.get(key) or ()):
                 if isinstance(entry, str) and "*" not in entry:
-                    names.add(os.path.normpath(os.path.join(folder, prefix + entry)))
+                    names.add(os.path.normpath(os.path.join(directory, prefix + entry)))
     for name in unused - used:
         with suppress(AgentRejected, OSError):  # it exists, or helmfile will say what is wrong
             path = safe_join(copy, name)
@@ -129,7 +129,7 @@ def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) 
 
 def _list_layers(copy: Path, state: State, release: Fields, key: str) -> Iterator[Any]:
     """Yield each inline map, and the path of each file that exists."""
-    folder = glob.escape(str((copy / state.file).parent))
+    directory = glob.escape(str((copy / state.file).parent))
     for entry in release.value.get(key) or ():
         if not isinstance(entry, str):
             yield entry
@@ -137,7 +137,7 @@ def _list_layers(copy: Path, state: State, release: Fields, key: str) -> Iterato
         pattern = release.get_str("valuesPathPrefix") + entry
         if "[" in pattern or "\\" in pattern:  # Go and Python match these differently
             raise NotRenderable(f"{state.file}: [ or \\ in a values file's name isn't supported")
-        matches = glob.glob(os.path.normpath(os.path.join(folder, pattern)), include_hidden=True)
+        matches = glob.glob(os.path.normpath(os.path.join(directory, pattern)), include_hidden=True)
         for match in map(Path, matches):
             with suppress(AgentRejected):  # helmfile can't read outside of the copy either
                 if match.suffix != ORIGINAL_SUFFIX:

@@ -25,10 +25,10 @@ def main() -> None:
         _exit(MISSING_LIBRARY, "")
     request = json.load(sys.stdin)
 
-    def import_file(folder: str, name: str) -> tuple[str, bytes]:
+    def import_file(directory: str, name: str) -> tuple[str, bytes]:
         if name == "tk" and request["is_standalone"]:
             return "<tk>", _TK
-        path = request["imports"].get(folder.rstrip("/"), {}).get(name)
+        path = request["imports"].get(directory.rstrip("/"), {}).get(name)
         if not path:
             # Don't raise: the library reads past the end of an exception's message.
             _exit(MISSING_IMPORT, name)

@@ -16,7 +16,7 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.jsonnet import tanka
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
-from foretell.kubernetes.sources.folders import RepositoryReader
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
 
@@ -34,8 +34,8 @@ _RELATIVE_PATH = re.compile(r"""["'](\.\.?/[^"'\s]{1,1000})["']""")
 class JsonnetProgram:
     """The input of one evaluation. Paths are relative to `root`.
 
-    `imports` maps a folder and the name in an import to the file. `environment` is the content of
-    Tanka's `spec.json`. With a `missing_import_hint`, the deployer may have more libraries.
+    `imports` maps a directory and the name in an import to the file. `environment` is the content
+    of Tanka's `spec.json`. With a `missing_import_hint`, the deployer may have more libraries.
     """
 
     root: Path
@@ -63,8 +63,8 @@ def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
         libraries += tanka.list_libraries(project, file)
         variables.append(tanka.make_environment_variable(environment))
         if marked_project is None:
-            missing_import_hint = "If it's in a library, add that folder to `libs`"
-        elif vendor := tanka.find_missing_vendor_folder(reader, project):
+            missing_import_hint = "If it's in a library, add that directory to `libs`"
+        elif vendor := tanka.find_missing_vendor_directory(reader, project):
             missing_import_hint = f"Run `jb install`, and commit {vendor}"
     finder = _ImportFinder(reader, libraries)
     codes = (variable.value for variable in variables if variable.is_code)
@@ -101,9 +101,9 @@ class _ImportFinder:
         """Add the imports of code that is at the top of the repository, at any depth."""
         pending, codes = [("", code)], {}
         while pending:
-            folder, code = pending.pop()
+            directory, code = pending.pop()
             for name, is_code in list_imports(code):
-                file = self._resolve(folder, name)
+                file = self._resolve(directory, name)
                 if file and is_code and file not in codes:
                     codes[file] = self._reader.read(self._reader.find(file)).decode(
                         errors="replace"
@@ -111,12 +111,12 @@ class _ImportFinder:
                     pending.append((posixpath.dirname(file), codes[file]))
         if any(name in code for code in codes.values() for name in tanka.RENDERING_FUNCTIONS):
             for file, code in codes.items():
-                self._record_named_folders(posixpath.dirname(file), code)
+                self._record_named_directories(posixpath.dirname(file), code)
 
-    def _resolve(self, folder: str, name: str) -> str:
-        found = self.imports.setdefault(folder, {})
+    def _resolve(self, directory: str, name: str) -> str:
+        found = self.imports.setdefault(directory, {})
         if name not in found:
-            bases = (folder, *self._libraries)
+            bases = (directory, *self._libraries)
             paths = (posixpath.normpath(posixpath.join(base, name)) for base in bases)
             found[name] = next(filter(self._is_file, paths), "")
         return found[name]
@@ -131,9 +131,9 @@ class _ImportFinder:
                 self.submodule = self._reader.relative_path(nearest)
         return False
 
-    def _record_named_folders(self, folder: str, code: str) -> None:
+    def _record_named_directories(self, directory: str, code: str) -> None:
         """Record the charts and kustomizations that Tanka may render for this file."""
         for name in _RELATIVE_PATH.findall(code):
             with suppress(AgentRejected):
-                if (path := self._reader.find(posixpath.join(folder, name))).is_dir():
+                if (path := self._reader.find(posixpath.join(directory, name))).is_dir():
                     self._reader.record_possible_inputs(path)

@@ -29,22 +29,22 @@ def find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set
 
 def _find_project(files: RepositoryFiles, path: str) -> str | None:
     projects = (
-        folder
-        for folder in list_parents(path)
-        if any(join(folder, name) in files.files for name in PROJECT_FILES)
+        directory
+        for directory in list_parents(path)
+        if any(join(directory, name) in files.files for name in PROJECT_FILES)
     )
     return next(projects, None)
 
 
 def _find_imports(files: RepositoryFiles, path: str) -> Iterator[str]:
-    folders = posixpath.dirname(path), join(_find_project(files, path) or "", "lib")
+    directories = posixpath.dirname(path), join(_find_project(files, path) or "", "lib")
     for name, _ in list_imports(files.read(path)):
-        yield from {join(folder, name) for folder in folders} & files.files
+        yield from {join(directory, name) for directory in directories} & files.files
 
 
 def _is_environment(files: RepositoryFiles, path: str) -> bool:
-    folder, name = posixpath.split(path)
+    directory, name = posixpath.split(path)
     return name == MAIN_FILE and (
-        "tanka.dev" in files.read(join(folder, "spec.json"))
-        or ("environments" in folder.split("/") and _find_project(files, path) is not None)
+        "tanka.dev" in files.read(join(directory, "spec.json"))
+        or ("environments" in directory.split("/") and _find_project(files, path) is not None)
     )

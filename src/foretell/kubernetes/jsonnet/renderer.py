@@ -33,8 +33,8 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
         return find_programs(files, paths)
 
     def get_target_path(self, file: str) -> str:
-        folder, name = posixpath.split(file)
-        return folder if name == MAIN_FILE else file
+        directory, name = posixpath.split(file)
+        return directory if name == MAIN_FILE else file
 
     async def find_inputs(self, inspector: SourceInspector, source: JsonnetSource) -> Inputs:
         return (await inspector.record(prepare_program, source))[0]

@@ -17,10 +17,10 @@ class JsonnetVariable:
 
 @dataclass(frozen=True, slots=True)
 class JsonnetSource:
-    """A Jsonnet file. `libraries` are folders to import from, of which later ones win.
+    """A Jsonnet file. `libraries` are directories to import from, of which later ones win.
 
     If Argo CD doesn't evaluate it, it `is_standalone` and follows the conventions of Tanka. Then
-    `location` can be a folder, and `environment` can name one of its inline environments.
+    `location` can be a directory, and `environment` can name one of its inline environments.
     """
 
     location: GitPath

@@ -8,8 +8,8 @@ from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.jsonnet.source import JsonnetVariable
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.model.context import merge_config
 from foretell.text.nested import describe_type, get_dotted
 from foretell.text.paths import list_parents
@@ -24,22 +24,22 @@ _ENVIRONMENT = "tanka.dev/environment"
 
 
 def find_project(reader: RepositoryReader, file: str) -> str | None:
-    """Return the folder with `lib` and `vendor`, or None if no project file marks it."""
+    """Return the directory with `lib` and `vendor`, or None if no project file marks it."""
     for name in PROJECT_FILES:
-        for folder in list_parents(file):
-            if reader.find(posixpath.join(folder, name)).is_file():
-                return folder
+        for directory in list_parents(file):
+            if reader.find(posixpath.join(directory, name)).is_file():
+                return directory
     return None
 
 
 def list_libraries(project: str, file: str) -> list[str]:
-    """Return the folders to import from. Later ones win."""
-    folder, join = posixpath.dirname(file), posixpath.join
-    return [join(project, "vendor"), join(folder, "vendor"), join(project, "lib"), folder]
+    """Return the directories to import from. Later ones win."""
+    directory, join = posixpath.dirname(file), posixpath.join
+    return [join(project, "vendor"), join(directory, "vendor"), join(project, "lib"), directory]
 
 
-def find_missing_vendor_folder(reader: RepositoryReader, project: str) -> str:
-    """Return the project's `vendor` folder if jsonnet-bundler has yet to install it, or ""."""
+def find_missing_vendor_directory(reader: RepositoryReader, project: str) -> str:
+    """Return the project's `vendor` directory if jsonnet-bundler has yet to install it, or ""."""
     files = [
         reader.find(posixpath.join(project, name))
         for name in ("jsonnetfile.json", "jsonnetfile.lock.json")
@@ -52,12 +52,12 @@ def read_static_environment(
     reader: RepositoryReader, project: str, file: str
 ) -> dict[str, Any] | None:
     """Return the Environment in the `spec.json` next to a file, or None if there is none."""
-    folder = posixpath.dirname(file)
-    path = reader.find(posixpath.join(folder, "spec.json"))
+    directory = posixpath.dirname(file)
+    path = reader.find(posixpath.join(directory, "spec.json"))
     if not path.is_file():
         return None
     fields = Fields.parse(reader.read(path), reader.relative_path(path))
-    name = posixpath.relpath(folder or ".", project or ".")
+    name = posixpath.relpath(directory or ".", project or ".")
     return _complete({**fields.value, "data": None}, project, file, name=name)
 
 

@@ -15,14 +15,14 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AmbiguousYaml, ToolUnusable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
-from foretell.kubernetes.kustomize.kustomization import ROOT_FOLDER, KustomizeBuild
+from foretell.kubernetes.kustomize.kustomization import ROOT_DIRECTORY, KustomizeBuild
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.secrets.masking import Secrets
 from foretell.system.output import tail
 from foretell.system.process import Limits, run
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import KUSTOMIZE
 
 _ORIGIN = "config.kubernetes.io/origin"
@@ -55,14 +55,14 @@ async def run_kustomize(
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
-    with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as temp_dir:
-        folder = Path(temp_dir).resolve()
-        await asyncio.to_thread(_write_files, folder, build)
+    with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as temp_dir:
+        directory = Path(temp_dir).resolve()
+        await asyncio.to_thread(_write_files, directory, build)
         env = {"HOME": temp_dir, "TMPDIR": temp_dir, **GO_MEMORY_ENV}
-        completed = await run([*argv, ROOT_FOLDER], limits=limits, cwd=folder, env=env)
+        completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)
     if completed.returncode != 0:
-        reason = await tools.isolation.run(_format_error, completed.stderr, folder, build)
-        raise RendererError(f"kustomize could not build {build.folders[0]}: {reason}")
+        reason = await tools.isolation.run(_format_error, completed.stderr, directory, build)
+        raise RendererError(f"kustomize could not build {build.directories[0]}: {reason}")
     without_content = replace(build, files=dict.fromkeys(build.files, b""))
     return await tools.isolation.run(_read_output, completed.stdout, without_content)
 
@@ -82,11 +82,11 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
     return await tools.cache.get_or_create(f"kustomize:{path}", read_version)
 
 
-def _write_files(folder: Path, build: KustomizeBuild) -> None:
+def _write_files(directory: Path, build: KustomizeBuild) -> None:
     for name in set(map(posixpath.dirname, build.files)):
-        (folder / name).mkdir(parents=True, exist_ok=True)
+        (directory / name).mkdir(parents=True, exist_ok=True)
     for name, content in build.files.items():
-        (folder / name).write_bytes(content)
+        (directory / name).write_bytes(content)
 
 
 def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
@@ -124,7 +124,7 @@ def _restore_paths(annotation: str, build: KustomizeBuild) -> str:
     """Replace the paths of copies with those that kustomize writes for the original files."""
 
     def restore(match: re.Match[str]) -> str:
-        copy = posixpath.normpath(f"{ROOT_FOLDER}/{match[2]}")
+        copy = posixpath.normpath(f"{ROOT_DIRECTORY}/{match[2]}")
         return match[1] + build.origins.get(copy, match[2])
 
     return _PATH_IN_ANNOTATION.sub(restore, annotation)
@@ -137,17 +137,17 @@ def _unquote_error(match: re.Match[str]) -> str:
         return match[1]
 
 
-def _format_error(output: bytes, folder: Path, build: KustomizeBuild) -> str:
+def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
     """Return kustomize's error without secrets and quoted file content.
 
-    The temporary folders `k0`, `k1` and so on are replaced with their paths in the repository.
+    The temporary directories `k0`, `k1` and so on are replaced with their paths in the repository.
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
-    copy = rf"(?:(?:{re.escape(str(folder))}|\.\.)/k\d++/)?((?:file|remote)-[0-9a-f]{{32}})"
+    copy = rf"(?:(?:{re.escape(str(directory))}|\.\.)/k\d++/)?((?:file|remote)-[0-9a-f]{{32}})"
     text = re.sub(copy, lambda match: build.file_names.get(match[1], match[1]), text)
-    for number, repo_path in reversed(list(enumerate(build.folders))):
-        for temp_path in (f"{folder}/k{number}", f"../k{number}"):
+    for number, repo_path in reversed(list(enumerate(build.directories))):
+        for temp_path in (f"{directory}/k{number}", f"../k{number}"):
             text = text.replace(temp_path, repo_path)
     secrets = Secrets()
     for content in build.files.values():

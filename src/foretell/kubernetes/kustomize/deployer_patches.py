@@ -1,7 +1,7 @@
 """Recognize the patches of a Flux or Argo CD object that can't change a build.
 
 Teams give all their Kustomizations the same patch, such as defaults for each HelmRelease. Where a
-folder has no such object, the build without the patch has the same output, and is often known.
+directory has no such object, the build without the patch has the same output, and is often known.
 """
 
 import re
@@ -13,7 +13,7 @@ from typing import Any
 from foretell.errors import ForetellError
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import Folder
+from foretell.kubernetes.sources.specs import Directory
 from foretell.text.yaml import dump, load_plain_documents
 
 _NAME = re.compile(r"[A-Za-z0-9.-]++")
@@ -33,9 +33,9 @@ class DeployerPatches:
         return any(not item.value or item.value["kind"] in self.kinds for item in documents)
 
 
-def find_deployer_patches(folder: Folder, kustomization: bytes) -> DeployerPatches | None:
+def find_deployer_patches(directory: Directory, kustomization: bytes) -> DeployerPatches | None:
     """Return the patches at the end of a copied kustomization, unless kustomize may refuse one."""
-    patches = folder.overrides.get("patches")
+    patches = directory.overrides.get("patches")
     if not (patches and isinstance(patches, list) and all(map(_is_simple, patches))):
         return None
     content = dict(Fields.parse(kustomization, "the kustomization").value)
@@ -47,12 +47,12 @@ def find_deployer_patches(folder: Folder, kustomization: bytes) -> DeployerPatch
     return DeployerPatches(kinds, dump(content).encode())
 
 
-def without_inline_patches(folder: Folder) -> Folder:
-    """Return a folder that reads the same files. Clusters often differ only in such patches."""
-    patches = folder.overrides.get("patches")
+def without_inline_patches(directory: Directory) -> Directory:
+    """Return a directory that reads the same files. Clusters often differ only in such patches."""
+    patches = directory.overrides.get("patches")
     if isinstance(patches, list) and all(map(_is_inline, patches)):
-        return replace(folder, overrides={**folder.overrides, "patches": []})
-    return folder
+        return replace(directory, overrides={**directory.overrides, "patches": []})
+    return directory
 
 
 def _is_inline(entry: Any) -> bool:

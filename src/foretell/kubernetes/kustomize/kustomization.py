@@ -1,8 +1,9 @@
 """Prepare the input of kustomize, so that it reads only files that Foretell has checked.
 
-Kustomize opens any folder and URL that a kustomization names, and has no option to prevent that. So
-Foretell runs it on copies: each kustomization is copied into a numbered folder, and each of its
-references is rewritten to point to a copy. See docs/adr/0019-run-kustomize-on-a-validated-copy.md.
+Kustomize opens any directory and URL that a kustomization names, and has no option to prevent that.
+So Foretell runs it on copies: each kustomization is copied into a numbered directory, and each of
+its references is rewritten to point to a copy. See
+docs/adr/0019-run-kustomize-on-a-validated-copy.md.
 """
 
 import os
@@ -21,12 +22,12 @@ from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches, find
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_chart
 from foretell.kubernetes.kustomize.overrides import apply_overrides
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import KUSTOMIZATION_FILES, RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.remotes import Remote, parse_remote
 from foretell.kubernetes.sources.specs import (
-    Folder,
+    Directory,
     GitPath,
     Release,
     RemoteChart,
@@ -39,8 +40,8 @@ from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump, load_plain_documents
 
-ROOT_FOLDER = "k0"
-ROOT_FILE = f"{ROOT_FOLDER}/kustomization.yaml"
+ROOT_DIRECTORY = "k0"
+ROOT_FILE = f"{ROOT_DIRECTORY}/kustomization.yaml"
 _MAX_KUSTOMIZATIONS = 1000
 _MAX_DEPTH = 40
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
@@ -66,17 +67,17 @@ _BUILTIN_KIND = re.compile(
 
 @dataclass(slots=True)
 class KustomizeBuild:
-    """The input of one run of kustomize, which starts in the folder `k0`.
+    """The input of one run of kustomize, which starts in the directory `k0`.
 
     `files` maps each path in the build to its content. `charts` lists the files that Helm still has
-    to render, as a map from path to release. `folders` has the original names of `k0`, `k1` and so
-    on. `origins` maps a copy to the path by which kustomize would name the original, and
+    to render, as a map from path to release. `directories` has the original names of `k0`, `k1` and
+    so on. `origins` maps a copy to the path by which kustomize would name the original, and
     `annotations` has the options of `buildMetadata` that show such paths.
     """
 
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     charts: dict[str, Release] = field(default_factory=dict)
-    folders: list[str] = field(default_factory=list)
+    directories: list[str] = field(default_factory=list)
     problems: list[RenderProblem] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
     name_affixes: list[str] = field(default_factory=list)
@@ -99,9 +100,9 @@ class _NeedsFetch(Exception):
         self.remote = remote
 
 
-def prepare_folder(
+def prepare_directory(
     root: Path,
-    folder: Folder,
+    directory: Directory,
     fetched: FetchedRemotes,
     reads: Reads | None = None,
     *,
@@ -115,29 +116,29 @@ def prepare_folder(
     because a base that an earlier call has recorded isn't read again.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
-    if folder.location.artifact:
-        reader.artifact = ArtifactFiles(folder.location.artifact, reads or Reads(reader.root))
-    path = reader.resolve(reader.root, folder.location.path)
+    if directory.location.artifact:
+        reader.artifact = ArtifactFiles(directory.location.artifact, reads or Reads(reader.root))
+    path = reader.resolve(reader.root, directory.location.path)
     if reader.artifact and not path.is_dir():
-        raise AgentRejected(f"{folder.location.path} is a file: Flux expects a folder")
-    if folder.needs_kustomization or reader.find_kustomization(path):
+        raise AgentRejected(f"{directory.location.path} is a file: Flux expects a directory")
+    if directory.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
     elif is_chart(path) and not reader.artifact:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
         )
     else:
-        resources = list(reader.list_resources(path, folder)) if path.is_dir() else [path]
-        if (documents := _read_without_kustomize(reader, folder, resources)) is not None:
+        resources = list(reader.list_resources(path, directory)) if path.is_dir() else [path]
+        if (documents := _read_without_kustomize(reader, directory, resources)) is not None:
             return RenderResult(documents, problems=tuple(reader.problems))
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
     build = KustomizeBuild(problems=reader.problems)
-    kustomization = apply_overrides(kustomization, folder, reader, path)
+    kustomization = apply_overrides(kustomization, directory, reader, path)
     _reject_empty(kustomization, reader, path)
     try:
         _copy_outermost(
-            _KustomizationCopier(build, reader, folder.location, (path,), fetched),
+            _KustomizationCopier(build, reader, directory.location, (path,), fetched),
             kustomization,
             build,
             ["originAnnotations"] if tracks_origins else [],
@@ -145,24 +146,24 @@ def prepare_folder(
     except _NeedsFetch as error:
         return error.remote
     for file, release in build.charts.items():
-        capabilities = {**release.capabilities, **folder.capabilities}
+        capabilities = {**release.capabilities, **directory.capabilities}
         build.charts[file] = replace(release, capabilities=capabilities)
     if not (reads or build.copies_fields or build.annotations):
-        build.deployer_patches = find_deployer_patches(folder, build.files[ROOT_FILE])
+        build.deployer_patches = find_deployer_patches(directory, build.files[ROOT_FILE])
     return build
 
 
 def _read_without_kustomize(
-    reader: RepositoryReader, folder: Folder, resources: Sequence[Path]
+    reader: RepositoryReader, directory: Directory, resources: Sequence[Path]
 ) -> tuple[YamlDocument, ...] | None:
     """Return the manifests, or None if kustomize would change them."""
-    has_overrides = bool(folder.overrides) if resources else "components" in folder.overrides
+    has_overrides = bool(directory.overrides) if resources else "components" in directory.overrides
     if has_overrides or reader.needs_kustomize or not all(map(Path.is_file, resources)):
         return None
     return tuple(map(reader.read_document, resources))
 
 
-def _reject_empty(kustomization: Fields, reader: RepositoryReader, folder: Path) -> None:
+def _reject_empty(kustomization: Fields, reader: RepositoryReader, directory: Path) -> None:
     """Raise kustomize's error for a kustomization without fields, unless Flux builds it.
 
     Kustomize can't see that, because our copy gets `buildMetadata`. So does Flux's copy.
@@ -171,7 +172,7 @@ def _reject_empty(kustomization: Fields, reader: RepositoryReader, folder: Path)
     is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
     if is_empty and not reader.artifact:
         raise AgentRejected(
-            f"kustomize could not build {reader.relative_path(folder)}: kustomization.yaml is "
+            f"kustomize could not build {reader.relative_path(directory)}: kustomization.yaml is "
             "empty. To deploy nothing, write `resources: []`"
         )
 
@@ -212,8 +213,8 @@ def prepare_post_renderer(release: Release) -> KustomizeBuild:
     source = replace(release, post_renderers=tuple(earlier), goes_through_kustomize=True)
     return KustomizeBuild(
         files={ROOT_FILE: dump(kustomization).encode()},
-        charts={f"{ROOT_FOLDER}/release.yaml": source},
-        folders=["the post-renderer"],
+        charts={f"{ROOT_DIRECTORY}/release.yaml": source},
+        directories=["the post-renderer"],
     )
 
 
@@ -227,13 +228,13 @@ def parse_image(text: str) -> dict[str, str]:
     return {key: value for key, value in entry.items() if value}
 
 
-def read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
-    """Parse the kustomization of a folder. Raises AgentRejected if it has none."""
-    file = reader.find_kustomization(folder)
+def read_kustomization(reader: RepositoryReader, directory: Path) -> Fields:
+    """Parse the kustomization of a directory. Raises AgentRejected if it has none."""
+    file = reader.find_kustomization(directory)
     if file is None:
-        reader.reject_submodule(folder / KUSTOMIZATION_FILES[0])
+        reader.reject_submodule(directory / KUSTOMIZATION_FILES[0])
         raise AgentRejected(
-            f"{reader.relative_path(folder)} has no kustomization.yaml: check the path"
+            f"{reader.relative_path(directory)} has no kustomization.yaml: check the path"
         )
     return Fields.parse(reader.read(file), reader.relative_path(file))
 
@@ -241,8 +242,8 @@ def read_kustomization(reader: RepositoryReader, folder: Path) -> Fields:
 class _KustomizationCopier:
     """Copies one kustomization into a build.
 
-    `include_stack` has the folders of the kustomizations that include this one, outermost first,
-    and then this kustomization's own folder.
+    `include_stack` has the directories of the kustomizations that include this one, outermost
+    first, and then this kustomization's own directory.
     """
 
     def __init__(
@@ -257,25 +258,28 @@ class _KustomizationCopier:
         self._reader = reader
         self._location = location
         self._include_stack = include_stack
-        self._folder = include_stack[-1]
+        self._directory = include_stack[-1]
         self._fetched = fetched
         self._is_remote = not include_stack[0].is_relative_to(reader.root)
-        self._path = reader.relative_path(self._folder)
-        # Each kustomization is copied into its own folder: k0, k1 and so on.
-        self._destination = f"k{len(build.folders)}"
+        self._path = reader.relative_path(self._directory)
+        # Each kustomization is copied into its own directory: k0, k1 and so on.
+        self._destination = f"k{len(build.directories)}"
         self._namespaces = ChartNamespaces("", "")
 
     def copy(self, kustomization: Fields, inherited_namespace: str = "") -> str:
         """Copy the kustomization and everything that it refers to. Return the copy's path."""
         self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
-        if self._folder in self._include_stack[:-1]:
+        if self._directory in self._include_stack[:-1]:
             raise AgentRejected(f"kustomization {self._path} includes itself: remove the cycle")
-        if len(self._build.folders) >= _MAX_KUSTOMIZATIONS or len(self._include_stack) > _MAX_DEPTH:
+        if (
+            len(self._build.directories) >= _MAX_KUSTOMIZATIONS
+            or len(self._include_stack) > _MAX_DEPTH
+        ):
             raise AgentRejected(
                 f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {_MAX_DEPTH} "
-                "levels: plan a smaller folder"
+                "levels: plan a smaller directory"
             )
-        self._build.folders.append(f"{self._path} (remote)" if self._is_remote else self._path)
+        self._build.directories.append(f"{self._path} (remote)" if self._is_remote else self._path)
         for key in ("configMapGenerator", "secretGenerator"):
             self._build.generators += (
                 entry.get_str("name") for entry in kustomization.get_maps(key)
@@ -287,8 +291,8 @@ class _KustomizationCopier:
             content.setdefault("resources", []).extend(self._add_charts(kustomization))
         unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
         kustomization.reject_unsupported(*unknown_fields)
-        original = self._reader.find_kustomization(self._folder)
-        original = original or self._folder / "kustomization.yaml"
+        original = self._reader.find_kustomization(self._directory)
+        original = original or self._directory / "kustomization.yaml"
         self._add_file("kustomization.yaml", dump(content).encode(), original)
         return f"../{self._destination}"
 
@@ -326,7 +330,8 @@ class _KustomizationCopier:
             return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
         path = self._resolve_local(reference)
         original = self._reader.relative_path(path)
-        # The copies lie side by side, because making their folders can take longer than the build.
+        # The copies lie side by side, because making their directories can take longer than the
+        # build.
         prefix = "remote" if self._is_remote else "file"
         name = f"{prefix}-{sha256(os.fsencode(original)).hexdigest()[:32]}"
         self._build.file_names[name] = original
@@ -356,7 +361,7 @@ class _KustomizationCopier:
     def copy_patch(self, entry: str) -> str:
         return self._add_inline_file(entry) if _is_inline(entry) else self.copy_file(entry)
 
-    def copy_folder(self, reference: str) -> str:
+    def copy_directory(self, reference: str) -> str:
         """Add a local or remote base to the build, and return its new path."""
         if isinstance(location := parse_remote(reference), GitPath):
             root = self._get_fetched_remote(location)
@@ -365,8 +370,8 @@ class _KustomizationCopier:
             path = reader.resolve(reader.root, location.path)
         elif _SSH_USER.match(reference):
             raise NotRenderable(
-                f"{self._path} has a base that may be a URL or a folder. Write "
-                "USER@HOST:PATH or ./FOLDER"
+                f"{self._path} has a base that may be a URL or a directory. Write "
+                "USER@HOST:PATH or ./DIRECTORY"
             )
         else:
             reader, location, path = self._reader, self._location, self._resolve_local(reference)
@@ -405,10 +410,10 @@ class _KustomizationCopier:
         if remote and isinstance(problem := self._fetched.get(remote), RenderProblem):
             self._build.problems.append(problem)
             return ""
-        is_folder = (
+        is_directory = (
             isinstance(remote, GitPath) if remote else self._resolve_local(reference).is_dir()
         )
-        return self.copy_folder(reference) if is_folder else self.copy_file(reference)
+        return self.copy_directory(reference) if is_directory else self.copy_file(reference)
 
     def _get_fetched_remote(self, remote: Remote) -> Path | bytes:
         if remote not in self._fetched:
@@ -430,7 +435,7 @@ class _KustomizationCopier:
                 error.message, error.diagnostic_reason, plugin_digest=digest("plugin", config)
             )
             self._build.problems.append(problem)
-            self._reader.record_possible_inputs(self._folder)
+            self._reader.record_possible_inputs(self._directory)
             return ""
 
     def _replace_ksops(self, entry: str) -> str:
@@ -440,7 +445,7 @@ class _KustomizationCopier:
             return ""
         generators = []
         for name in (name for names in configs for name in names or ()):
-            if not self._reader.exists(self._folder, name):
+            if not self._reader.exists(self._directory, name):
                 return ""
             content = self._reader.read(self._resolve_local(name))
             for document in load_plain_documents(content, source=f"{self._path}/{name}"):
@@ -470,9 +475,9 @@ class _KustomizationCopier:
         return self._add_inline_file("---\n".join(plugins))
 
     def _read_plugins(self, path: Path, depth: int = 0) -> Iterator[bytes]:
-        """Yield a file with plug-in configs, or the files that a folder's kustomization lists.
+        """Yield a file with plug-in configs, or the files that a directory's kustomization lists.
 
-        Paths in these configs start at the kustomization that uses them, and not at that folder.
+        Paths in these configs start at the kustomization that uses them, and not at that directory.
         """
         if not path.is_dir():
             yield self._reader.read(path)
@@ -524,7 +529,7 @@ class _KustomizationCopier:
     def _resolve_local(self, reference: str) -> Path:
         if parse_remote(reference):
             raise NotRenderable(f"{self._path} has a URL where only a local file is supported")
-        return self._reader.resolve(self._folder, reference)
+        return self._reader.resolve(self._directory, reference)
 
     def _add_inline_file(self, text: str) -> str:
         return self._add_file(f"inline-{len(self._build.files)}.yaml", text.encode())
@@ -545,7 +550,7 @@ def _is_inline(entry: str) -> bool:
 _PATH_LIST_COPIERS: Mapping[str, Callable[[_KustomizationCopier, str], str]] = {
     "resources": _KustomizationCopier.copy_resource,
     "bases": _KustomizationCopier.copy_resource,
-    "components": _KustomizationCopier.copy_folder,
+    "components": _KustomizationCopier.copy_directory,
     "crds": _KustomizationCopier.copy_file,
     "configurations": _KustomizationCopier.copy_file,
     "envs": _KustomizationCopier.copy_generator_input,

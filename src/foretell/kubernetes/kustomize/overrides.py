@@ -4,20 +4,20 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
-from foretell.kubernetes.sources.specs import Folder
+from foretell.kubernetes.sources.specs import Directory
 
 
 def apply_overrides(
-    kustomization: Fields, folder: Folder, reader: RepositoryReader, path: Path
+    kustomization: Fields, directory: Directory, reader: RepositoryReader, path: Path
 ) -> Fields:
     """Return the kustomization in `path`: extend its lists and maps, and replace other fields.
 
     An entry of `images` or `replicas` replaces the one with the same name. Flux merges images.
     """
-    edited, overrides = dict(kustomization.value), Fields(folder.overrides)
-    for key, value in folder.overrides.items():
+    edited, overrides = dict(kustomization.value), Fields(directory.overrides)
+    for key, value in directory.overrides.items():
         if key == "images" and reader.artifact:
             edited[key], value = [], _merge_images(kustomization, overrides)
         elif key in ("images", "replicas"):
@@ -26,7 +26,7 @@ def apply_overrides(
             edited[key] = [entry.value for entry in entries if entry.get_str("name") not in names]
         elif key == "buildMetadata":
             edited[key] = []
-        elif key == "components" and folder.ignores_missing_components:
+        elif key == "components" and directory.ignores_missing_components:
             value = [name for name in overrides.get_strs(key) if reader.exists(path, name)]
         match edited.get(key), value:
             case list(existing), list():

@@ -1,4 +1,4 @@
-"""Render a folder: with kustomize if it has a kustomization, and otherwise as plain manifests."""
+"""Render a directory: with kustomize if it has a kustomization, or else as plain manifests."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -9,7 +9,7 @@ from foretell.errors import ForetellError, NotRenderable
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
-from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_folder
+from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
 from foretell.kubernetes.sources.rendering import (
@@ -20,19 +20,19 @@ from foretell.kubernetes.sources.rendering import (
     add_ignore_files,
     check_render_size,
 )
-from foretell.kubernetes.sources.specs import Folder, ProblemScope, Release, RenderProblem
+from foretell.kubernetes.sources.specs import Directory, ProblemScope, Release, RenderProblem
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
 
 
-class FolderRenderer(Renderer[Folder]):
+class DirectoryRenderer(Renderer[Directory]):
     """Renders a kustomization, or plain manifests."""
 
-    source_type = Folder
+    source_type = Directory
 
-    async def find_inputs(self, inspector: SourceInspector, source: Folder) -> Inputs:
+    async def find_inputs(self, inspector: SourceInspector, source: Directory) -> Inputs:
         if not inspector.is_local(source.location):
             inputs = Inputs(has_remote_files=True)
             inputs |= await inspector.find_possible_inputs([source.location])
@@ -40,7 +40,7 @@ class FolderRenderer(Renderer[Folder]):
         source = without_inline_patches(source)
         remotes: list[tuple[Remote, bool]] = []
         while True:
-            inputs, result = await inspector.record(_add_folder, source, remotes)
+            inputs, result = await inspector.record(_add_directory, source, remotes)
             if result is None or isinstance(result, list):
                 break
             remotes.append((result, inspector.is_local(result)))
@@ -54,12 +54,12 @@ class FolderRenderer(Renderer[Folder]):
             inputs |= await inspector.find_inputs(release)
         return inputs
 
-    async def render(self, context: RenderContext, source: Folder) -> RenderResult:
+    async def render(self, context: RenderContext, source: Directory) -> RenderResult:
         root = await context.check_out(source.location)
         fetched: dict[Remote, Path | bytes | RenderProblem] = {}
         while len(fetched) <= MAX_REMOTES:
             match await context.tools.isolation.run(
-                prepare_folder, root, source, fetched, tracks_origins=context.tracks_origins
+                prepare_directory, root, source, fetched, tracks_origins=context.tracks_origins
             ):
                 case RenderResult() as output:
                     return output
@@ -70,10 +70,10 @@ class FolderRenderer(Renderer[Folder]):
         raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files", Reason.LIMIT)
 
 
-def _add_folder(
-    reads: Reads, folder: Folder, remotes: Sequence[tuple[Remote, bool]]
+def _add_directory(
+    reads: Reads, directory: Directory, remotes: Sequence[tuple[Remote, bool]]
 ) -> list[Release] | Remote:
-    """Record what a folder's render reads, and return its Helm releases.
+    """Record what a directory's render reads, and return its Helm releases.
 
     `remotes` says for each remote base or file whether it's in this checkout. If one is missing
     there, return it.
@@ -82,7 +82,7 @@ def _add_folder(
         remote: reads.root if is_local else RenderProblem("") for remote, is_local in remotes
     }
     try:
-        match prepare_folder(reads.root, folder, fetched, reads):
+        match prepare_directory(reads.root, directory, fetched, reads):
             case RenderResult():
                 return []
             case KustomizeBuild(charts=charts):
@@ -92,7 +92,7 @@ def _add_folder(
     except (ForetellError, OSError):
         pass  # the render reports it
     # Reading stopped early, but the deployer may get further.
-    path, components = folder.location.path, folder.overrides.get("components")
+    path, components = directory.location.path, directory.overrides.get("components")
     for name in (".", *(components if isinstance(components, list) else ())):
         reads.add_possible_inputs(f"{path}/{name}")
     return []

@@ -11,8 +11,8 @@ from foretell.kubernetes.helm.chart import Chart, read_chart_files, store_chart
 from foretell.kubernetes.helm.helmignore import HELMIGNORE
 from foretell.kubernetes.helm.render import merge_values, read_values_file
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.folders import RepositoryReader
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
@@ -42,7 +42,7 @@ def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
     if not (excluded or release.default_values):
         return chart
     if chart.path.is_file():
-        excluded.add(HELMIGNORE)  # Helm applies it only to a folder, which the copy is
+        excluded.add(HELMIGNORE)  # Helm applies it only to a directory, which the copy is
     files = {
         name: content
         for name, content in read_chart_files(chart.path).items()

@@ -8,7 +8,7 @@ from typing import Any
 
 from foretell.errors import AmbiguousYaml
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
-from foretell.kubernetes.diff.releases import split_crds_folder
+from foretell.kubernetes.diff.releases import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart, check_value_count
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.render import (
@@ -92,8 +92,8 @@ def _read_documents(
         files = find_template_files(text, chart, release.chart.path)
     if release.goes_through_kustomize:
         _reject_repeated_keys(text, source)
-    templates, crds = (parse_objects(part, source) for part in split_crds_folder(text))
-    # If both folders have a CRD, the template wins.
+    templates, crds = (parse_objects(part, source) for part in split_crds_directory(text))
+    # If both directories have a CRD, the template wins.
     in_templates = {key for key in map(_get_kind_and_name, templates) if key[0] == CRD[1]}
     objects = [
         (value, release.deployer_rules.runs_helm)

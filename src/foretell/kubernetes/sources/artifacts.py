@@ -1,7 +1,7 @@
 """Find the files of a checkout that are in the artifact of a Flux GitRepository.
 
 Source: Flux's docs, "Git Repositories": "Excluding files", "Sparse checkout" and "Include". Flux
-matches patterns as go-git does: unlike in git, `!` also restores a file in an excluded folder.
+matches patterns as go-git does: unlike in git, `!` also restores a file in an excluded directory.
 """
 
 import os
@@ -39,11 +39,11 @@ class _Rule:
 
     globs: Sequence[str]
     excludes: bool
-    only_matches_folders: bool
+    only_matches_directories: bool
 
-    def matches(self, names: Sequence[str], *, is_folder: bool) -> bool:
-        """Return whether it matches a path, or a folder above it."""
-        if self.only_matches_folders and not is_folder:
+    def matches(self, names: Sequence[str], *, is_directory: bool) -> bool:
+        """Return whether it matches a path, or a directory above it."""
+        if self.only_matches_directories and not is_directory:
             names = names[:-1]
         if len(self.globs) == 1:
             return any(matches_glob(name, self.globs[0]) for name in names)
@@ -72,13 +72,13 @@ def _parse_rules(text: str) -> list[_Rule]:
 
 
 def is_ignored_by_git(reads: Reads, path: str) -> bool:
-    """Return whether a `.gitignore` of the checkout excludes a file, or a folder around it."""
-    for folder in list_parents(path):
-        file = reads.add(posixpath.join(folder, ".gitignore"))
+    """Return whether a `.gitignore` of the checkout excludes a file, or a directory around it."""
+    for directory in list_parents(path):
+        file = reads.add(posixpath.join(directory, ".gitignore"))
         text = read_input(reads.root, file).decode(errors="replace") if file else ""
-        names = path.removeprefix(folder).lstrip("/").split("/")
+        names = path.removeprefix(directory).lstrip("/").split("/")
         for rule in reversed(_parse_rules(text)):
-            if rule.matches(names, is_folder=False):
+            if rule.matches(names, is_directory=False):
                 return rule.excludes
     return False
 
@@ -87,73 +87,75 @@ class ArtifactFiles:
     """The artifact's share of the checkout `reads.root`. Records the files that have rules."""
 
     def __init__(self, artifact: Artifact, reads: Reads) -> None:
-        """Raises AgentRejected if a folder of the sparse checkout doesn't exist."""
+        """Raises AgentRejected if a directory of the sparse checkout doesn't exist."""
         self.settings, self._reads = artifact, reads
         self._own_rules = _parse_rules(artifact.ignore)
-        self._rules_by_folder: dict[str, list[_Rule]] = {}
-        for folder in artifact.sparse_folders:
-            path = reads.add(folder)
+        self._rules_by_directory: dict[str, list[_Rule]] = {}
+        for directory in artifact.sparse_directories:
+            path = reads.add(directory)
             if path is None or not (reads.root / path).exists():
-                raise AgentRejected(f"sparse checkout dir '{folder}' does not exist in repository")
+                raise AgentRejected(
+                    f"sparse checkout dir '{directory}' does not exist in repository"
+                )
 
     def has(self, path: str) -> bool:
-        """Return whether the artifact has a file or folder that exists in the checkout.
+        """Return whether the artifact has a file or directory that exists in the checkout.
 
-        `path` is normalized, and no folder above it is a link. An artifact never has links.
+        `path` is normalized, and no directory above it is a link. An artifact never has links.
         """
         if path == ".":
             return True
         if os.path.islink(file := f"{self._reads.root}/{path}"):
             return False
-        is_folder = os.path.isdir(file)
-        if self.is_checked_out(path) and not self._is_ignored(path, is_folder=is_folder):
+        is_directory = os.path.isdir(file)
+        if self.is_checked_out(path) and not self._is_ignored(path, is_directory=is_directory):
             return True
-        files = self._reads.list_files(path) if is_folder else ()
+        files = self._reads.list_files(path) if is_directory else ()
         restored = next((file for file in files if file != path and self.has(file)), None)
         return restored is not None and bool(self._reads.add(restored))
 
     def is_checked_out(self, path: str) -> bool:
         """Return whether the sparse checkout has a path. Flux compares only the start of it."""
-        return f"{path}/".startswith(self.settings.sparse_folders or "")
+        return f"{path}/".startswith(self.settings.sparse_directories or "")
 
-    def list_excluded(self, folder: str) -> list[str]:
-        """Return the files and links below a folder that the artifact lacks, relative to it."""
-        files = self._reads.list_files("" if folder == "." else folder)
-        return sorted(posixpath.relpath(file, folder) for file in files if not self.has(file))
+    def list_excluded(self, directory: str) -> list[str]:
+        """Return the files and links below a directory that the artifact lacks, relative to it."""
+        files = self._reads.list_files("" if directory == "." else directory)
+        return sorted(posixpath.relpath(file, directory) for file in files if not self.has(file))
 
-    def _is_ignored(self, path: str, *, is_folder: bool) -> bool:
+    def _is_ignored(self, path: str, *, is_directory: bool) -> bool:
         # The last match decides: the source's rules come last, and before them the nearest file.
         layers = [("", self._own_rules)]
-        layers += ((folder, self._read_rules(folder)) for folder in list_parents(path))
-        for folder, rules in layers:
-            names = path.removeprefix(folder).lstrip("/").split("/")
+        layers += ((directory, self._read_rules(directory)) for directory in list_parents(path))
+        for directory, rules in layers:
+            names = path.removeprefix(directory).lstrip("/").split("/")
             for rule in reversed(rules):
-                if rule.matches(names, is_folder=is_folder):
+                if rule.matches(names, is_directory=is_directory):
                     return rule.excludes
         if _GIT_FILES.search(f"/{path}/"):
             return True
         return bool(_DEFAULT_EXCLUSIONS.search(f"/{path}/")) and not self._has_rules
 
-    def _read_rules(self, folder: str) -> list[_Rule]:
-        if folder not in self._rules_by_folder:
-            name = posixpath.join(folder, IGNORE_FILE)
+    def _read_rules(self, directory: str) -> list[_Rule]:
+        if directory not in self._rules_by_directory:
+            name = posixpath.join(directory, IGNORE_FILE)
             path = self._reads.add(name) if self.is_checked_out(name) else None
             content = read_input(self._reads.root, path) if path else b""
-            self._rules_by_folder[folder] = _parse_rules(content.decode(errors="replace"))
-        return self._rules_by_folder[folder]
+            self._rules_by_directory[directory] = _parse_rules(content.decode(errors="replace"))
+        return self._rules_by_directory[directory]
 
     @cached_property
     def _has_rules(self) -> bool:
-        if self._own_rules or any(self._rules_by_folder.values()):
+        if self._own_rules or any(self._rules_by_directory.values()):
             return True
         files = (posixpath.split(path) for path in self._reads.list_files(""))
-        return any(self._read_rules(folder) for folder, name in files if name == IGNORE_FILE)
+        return any(self._read_rules(directory) for directory, name in files if name == IGNORE_FILE)
 
 
 def copy_with_includes(
     artifact: Artifact, root: Path, checkouts: Mapping[GitPath, Path], destination: Path
 ) -> None:
-    """Copy the checkout `root` and the folders that the artifact includes from `checkouts`.
+    """Copy the checkout `root` and the directories that the artifact includes from `checkouts`.
 
     The artifact's ignore rules apply to the copy. Raises NotRenderable if it's too large.
     """
@@ -178,11 +180,11 @@ def _list_copies(
     artifact: Artifact, root: Path, checkouts: Mapping[GitPath, Path]
 ) -> Iterator[tuple[Path, str]]:
     own_files = ArtifactFiles(artifact, Reads(root))
-    replaced = tuple(f"{folder}/" for folder, _ in artifact.includes)
+    replaced = tuple(f"{directory}/" for directory, _ in artifact.includes)
     for name in filter(own_files.is_checked_out, list_entries(root, "")):
         if not (f"{name}/".startswith(replaced) or (root / name).is_symlink()):
             yield root / name, name
-    for folder, location in artifact.includes:
+    for directory, location in artifact.includes:
         reads = Reads(checkouts[location].resolve())
         files = ArtifactFiles(location.artifact or Artifact(), reads)
         top = "" if location.path == "." else location.path
@@ -191,4 +193,4 @@ def _list_copies(
         names = [top] if (reads.root / top).is_file() else reads.list_files(top)
         for name in filter(files.has, names):
             relative = posixpath.relpath(name, location.path)
-            yield reads.root / name, posixpath.normpath(f"{folder}/{relative}")
+            yield reads.root / name, posixpath.normpath(f"{directory}/{relative}")

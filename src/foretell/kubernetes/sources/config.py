@@ -53,13 +53,13 @@ class ClusterConfig(BaseModel):
     """The annotations of its Secret."""
 
 
-class FolderConfig(BaseModel):
+class DirectoryConfig(BaseModel):
     """The keys in `docs/reference/agents.md`."""
 
     model_config = STRICT
 
     path: OneLine
-    """The file or folder to render."""
+    """The file or directory to render."""
     repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
     """A git repository. Default: this repository."""
     revision: Revision | None = None
@@ -67,7 +67,7 @@ class FolderConfig(BaseModel):
     namespace: Namespace = "default"
     """The namespace for objects that don't set one."""
     exclude: list[OneLine] = []
-    """For `manifests`: patterns of files and folders to leave out, relative to `path`."""
+    """For `manifests`: patterns of files and directories to leave out, relative to `path`."""
     images: list[OneLine] = []
     """Images to set, in the syntax of `kustomize edit set image`."""
     kustomization: dict[str, Any] = {}
@@ -100,7 +100,7 @@ class FolderConfig(BaseModel):
     """The time limit for one run of a tool. Default: `60s`."""
 
 
-class JsonnetConfig(FolderConfig):
+class JsonnetConfig(DirectoryConfig):
     """The keys in `docs/reference/agents.md`."""
 
     ext_vars: dict[str, Any] = {}
@@ -108,14 +108,14 @@ class JsonnetConfig(FolderConfig):
     tlas: dict[str, Any] = {}
     """The arguments of the top-level function."""
     libs: list[OneLine] = []
-    """More folders to import from. Later ones win."""
+    """More directories to import from. Later ones win."""
     environment: OneLine | None = None
     """The name of one inline environment. Default: all of them."""
 
 
 def make_config_reader(
-    agent: str, model: type[FolderConfig] = FolderConfig
-) -> ConfigReader[FolderConfig]:
+    agent: str, model: type[DirectoryConfig] = DirectoryConfig
+) -> ConfigReader[DirectoryConfig]:
     """Return the config reader of an agent that renders a path of a repository."""
     return ConfigReader(
         agent,

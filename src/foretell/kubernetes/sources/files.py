@@ -20,18 +20,18 @@ _MAX_BYTES = 1024**2
 
 
 class RevisionTree:
-    """The files and folders of one checkout. Links to folders, or out of it, are left out."""
+    """The files and directories of a checkout. Links to directories, or out of it, are omitted."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self.files = frozenset(self._walk(""))
-        folders = {file.rpartition("/")[0] for file in self.files}
-        self.paths = self.files.union(folders, *map(list_parents, folders))
+        directories = {file.rpartition("/")[0] for file in self.files}
+        self.paths = self.files.union(directories, *map(list_parents, directories))
 
-    def _walk(self, folder: str) -> Iterator[str]:
-        with os.scandir(self.root / folder) as entries:
+    def _walk(self, directory: str) -> Iterator[str]:
+        with os.scandir(self.root / directory) as entries:
             for entry in entries:
-                path = f"{folder}/{entry.name}" if folder else entry.name
+                path = f"{directory}/{entry.name}" if directory else entry.name
                 if entry.name in (".git", "node_modules") or not entry.name.isprintable():
                     continue
                 if entry.is_dir(follow_symlinks=False):
@@ -61,19 +61,19 @@ class RepositoryFiles:
         for path in sorted(self.paths - {""}):
             self._children[path.rpartition("/")[0]].append(path)
 
-    def list_children(self, folder: str) -> Sequence[str]:
-        """Return the files and folders directly in a folder, sorted."""
-        return self._children.get(folder, ())
+    def list_children(self, directory: str) -> Sequence[str]:
+        """Return the files and directories directly in a directory, sorted."""
+        return self._children.get(directory, ())
 
     def list_files(self, path: str) -> Iterator[str]:
-        """Yield the file `path`, or the files in the folder `path` and its subfolders."""
+        """Yield the file `path`, or the files in the directory `path` and its subdirectories."""
         if path in self.files:
             yield path
         for child in self.list_children(path):
             yield from self.list_files(child)
 
     def list_revisions(self, path: str) -> frozenset[int]:
-        """Return the positions of the revisions that have this file or folder."""
+        """Return the positions of the revisions that have this file or directory."""
         return frozenset(i for i, revision in enumerate(self.revisions) if path in revision.paths)
 
     def read(self, path: str) -> str:
@@ -82,7 +82,7 @@ class RepositoryFiles:
         return b"\n---\n".join(filter(None, versions)).decode(errors="replace")
 
     def has_changed(self, path: str) -> bool:
-        """Return whether the file, or a file in the folder, differs between the revisions."""
+        """Return whether the file, or a file in the directory, differs between the revisions."""
         return any(
             len({revision.read(file) for revision in self.revisions}) > 1
             for file in self.list_files(path)
@@ -113,6 +113,8 @@ def open_checkouts(base: Path, head: Path) -> RepositoryFiles:
     return RepositoryFiles([base, head])
 
 
-def is_within(path: str, folders: Container[str]) -> bool:
-    """Return whether a path is one of `folders`, or in one. The top folder contains nothing."""
-    return path in folders or any(parent in folders for parent in list_parents(path) if parent)
+def is_within(path: str, directories: Container[str]) -> bool:
+    """Return whether a path is one of `directories`, or in one. The root contains nothing."""
+    return path in directories or any(
+        parent in directories for parent in list_parents(path) if parent
+    )

@@ -38,7 +38,7 @@ class YamlDocument:
 
 @dataclass(frozen=True, slots=True)
 class RenderResult:
-    """The objects rendered from one folder, Helm release or ApplicationSet.
+    """The objects rendered from one directory, Helm release or ApplicationSet.
 
     Charts may be rendered twice to detect random values, such as generated passwords. If the two
     renders differ, `second_render` has the objects of the second one. `values` are the charts'

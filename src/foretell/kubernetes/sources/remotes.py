@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 
 from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
-from foretell.kubernetes.sources.config import FolderConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.diagnostic import make_suggestion
 from foretell.model.result import RemoteVersion
@@ -54,13 +54,13 @@ def parse_remote(reference: str) -> Remote | None:
     url = _require_url(raw_url)
     if url.scheme in HTTP_SCHEMES and url.path.endswith((".yaml", ".yml", ".json")) and not query:
         return RemoteFile(str(url))
-    path = _find_folder_in_url(url.path.lstrip("/"))
+    path = _find_directory_in_url(url.path.lstrip("/"))
     revision = parameters.get("ref") or parameters.get("version", "")
     return GitPath(path or ".", raw_url.removesuffix(path).rstrip("/"), revision)
 
 
-def _find_folder_in_url(path: str) -> str:
-    """Return the subfolder in the path of a git URL: after `//`, `.git/` or `OWNER/NAME`."""
+def _find_directory_in_url(path: str) -> str:
+    """Return the subdirectory in the path of a git URL: after `//`, `.git/` or `OWNER/NAME`."""
     if "_git/" in path:  # Azure DevOps
         return path.partition("_git/")[2].partition("/")[2].lstrip("/")
     if "//" in path:
@@ -88,7 +88,7 @@ def describe_remote(source: Remote, resolved: str) -> RemoteVersion:
     return RemoteVersion(url, resolved, follows=revision or "(latest)")
 
 
-def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) -> Url:
+def authorize_file(file: RemoteFile, config: DirectoryConfig, *, unlisted: bool) -> Url:
     """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
     if file.url not in config.allowed_sources and not (unlisted and _find_pin(file)):
         raise NotRenderable(
@@ -100,7 +100,7 @@ def authorize_file(file: RemoteFile, config: FolderConfig, *, unlisted: bool) ->
 
 
 def choose_repository(
-    location: GitPath, config: FolderConfig, *, unlisted: bool, root: Path
+    location: GitPath, config: DirectoryConfig, *, unlisted: bool, root: Path
 ) -> str | None:
     """Return the URL to check out, or None if `location` is in the revision being planned.
 
@@ -138,7 +138,7 @@ def choose_repository(
     )
 
 
-def is_other_revision(location: GitPath, config: FolderConfig) -> bool:
+def is_other_revision(location: GitPath, config: DirectoryConfig) -> bool:
     """Return whether a path is in the planned repository, but at another branch, tag or commit."""
     branches = (config.branch,) if config.branch else ("main", "master")
     if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
@@ -147,7 +147,7 @@ def is_other_revision(location: GitPath, config: FolderConfig) -> bool:
     return bool(url and any(is_same_repository(url, x) for x in list_planned_urls(config)))
 
 
-def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
+def is_sibling_repository(location: Remote, config: DirectoryConfig) -> bool:
     """Return whether a path is on the planned repository's host, in one with another name.
 
     Other unlisted URLs may be mirrors or forks of the planned repository.
@@ -160,7 +160,7 @@ def is_sibling_repository(location: Remote, config: FolderConfig) -> bool:
     return posixpath.basename(url.repository) not in names
 
 
-def may_be_mirror(location: GitPath, config: FolderConfig) -> bool:
+def may_be_mirror(location: GitPath, config: DirectoryConfig) -> bool:
     """Return whether a path is in a repository of the planned one's name, but on another host."""
     url = parse_source_url(location.url)
     if url is None:
@@ -170,7 +170,7 @@ def may_be_mirror(location: GitPath, config: FolderConfig) -> bool:
     return any(x.host != url.host and posixpath.basename(x.repository) == name for x in planned)
 
 
-def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
+def is_named_after_repository(location: GitPath, config: DirectoryConfig) -> bool:
     """Return whether a path is in an artifact whose URL has the planned repository's name."""
     if location.archive is None:
         return False
@@ -179,13 +179,13 @@ def is_named_after_repository(location: GitPath, config: FolderConfig) -> bool:
     return any(f"/{posixpath.basename(url.repository).lower()}" in address for url in planned)
 
 
-def list_planned_urls(config: FolderConfig) -> list[str]:
+def list_planned_urls(config: DirectoryConfig) -> list[str]:
     """Return the known and the assumed URLs of the planned repository."""
     return list(filter(None, (config.repo_url, *config.repo_aliases)))
 
 
-def _is_other_repository(location: GitPath, config: FolderConfig, root: Path) -> bool:
-    """Return whether the planned repository lacks the path. Every one has the top folder."""
+def _is_other_repository(location: GitPath, config: DirectoryConfig, root: Path) -> bool:
+    """Return whether the planned repository lacks the path. Every one has the top directory."""
     if not location.path.strip("./"):
         return is_sibling_repository(location, config)
     path = join_without_links(root, location.path)
@@ -223,7 +223,7 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
 
 
 def authorize_chart(
-    chart: ChartReference, config: FolderConfig, *, unlisted: bool
+    chart: ChartReference, config: DirectoryConfig, *, unlisted: bool
 ) -> ChartReference | None:
     """Return the chart with the URL and credentials from `allowedSources`, or None if unlisted.
 

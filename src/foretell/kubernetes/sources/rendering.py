@@ -23,7 +23,7 @@ from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
-from foretell.kubernetes.sources.config import ROOT_KEYS, FolderConfig
+from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.remotes import (
@@ -38,7 +38,7 @@ from foretell.kubernetes.sources.remotes import (
 )
 from foretell.kubernetes.sources.specs import (
     ArgoCluster,
-    Folder,
+    Directory,
     GitPath,
     Release,
     RemoteChart,
@@ -57,7 +57,7 @@ from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
 from foretell.system.reads import Reads
-from foretell.system.scratch import get_scratch_folder
+from foretell.system.scratch import get_scratch_directory
 from foretell.system.tree import list_entries
 from foretell.text.urls import parse_url_or_path
 
@@ -159,7 +159,7 @@ class RenderContext:
     tools: AgentTools
     checkouts: CheckoutProvider
     shared_state: SharedRenderState
-    config: FolderConfig
+    config: DirectoryConfig
     root: Path
     plan_id: str = ""
     compare: CompareSettings = COMPARE_ALL
@@ -196,8 +196,8 @@ class RenderContext:
         """
         if next(self._source_numbers) >= _MAX_SOURCES:
             raise AgentRejected(
-                f"cannot render more than {_MAX_SOURCES:,} folders and charts: "
-                "plan a smaller folder"
+                f"cannot render more than {_MAX_SOURCES:,} directories and charts: "
+                "plan a smaller directory"
             )
         inputs = (
             self.plan_id,
@@ -220,7 +220,7 @@ class RenderContext:
         return output
 
     async def _render(self, source: SourceSpec) -> RenderResult:
-        if isinstance(source, Folder | Release) and (location := find_includes(source)):
+        if isinstance(source, Directory | Release) and (location := find_includes(source)):
             return await self._render_with_includes(source, location)
         if isinstance(problem := await self.fetch_checkout(source.location), RenderProblem):
             return RenderResult(problems=(problem,))
@@ -229,23 +229,25 @@ class RenderContext:
         return output if is_planned else _forget_files(output, ("",))
 
     async def _render_with_includes(
-        self, source: Folder | Release, location: GitPath
+        self, source: Directory | Release, location: GitPath
     ) -> RenderResult:
-        """Render a source of Flux from a copy of its repository, with the included folders."""
+        """Render a source of Flux from a copy of its repository, with the included directories."""
         artifact = location.artifact
         assert artifact
         root = await self.check_out(location)
         checkouts = {item: await self.check_out(item) for _, item in artifact.includes}
-        inside = GitPath(location.path, artifact=replace(artifact, includes=(), sparse_folders=()))
-        if isinstance(source, Folder):
+        inside = GitPath(
+            location.path, artifact=replace(artifact, includes=(), sparse_directories=())
+        )
+        if isinstance(source, Directory):
             source = replace(source, location=inside)
         else:
             source = replace(source, chart=inside)
-        with tempfile.TemporaryDirectory(dir=get_scratch_folder()) as folder:
-            copy = Path(folder).resolve()
+        with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
+            copy = Path(directory).resolve()
             await self.tools.isolation.run(copy_with_includes, artifact, root, checkouts, copy)
             output = await replace(self, root=copy).render(source)
-        included = tuple(f"{folder}/" for folder, _ in artifact.includes)
+        included = tuple(f"{directory}/" for directory, _ in artifact.includes)
         return _forget_files(output, included if self.is_in_planned_revision(location) else ("",))
 
     def is_local(self, location: Remote | RemoteChart) -> bool:
@@ -397,7 +399,7 @@ class SourceInspector:
 
     async def find_inputs(self, source: SourceSpec) -> Inputs:
         """Return the inputs of a source."""
-        if isinstance(source, Folder | Release) and (location := find_includes(source)):
+        if isinstance(source, Directory | Release) and (location := find_includes(source)):
             return await self._find_included_inputs(source, location)
         return await self.context.shared_state.find_renderer(source).find_inputs(self, source)
 
@@ -412,13 +414,13 @@ class SourceInspector:
             if isinstance(location, GitPath) and self.may_be_local(location):
                 inputs |= (await self.record(Reads.add_possible_inputs, location.path))[0]
                 if is_named_after_repository(location, self.context.config):
-                    inputs |= (await self.record(_add_folders_ending_with, location.path))[0]
+                    inputs |= (await self.record(_add_directories_ending_with, location.path))[0]
         return inputs
 
-    async def _find_included_inputs(self, source: Folder | Release, location: GitPath) -> Inputs:
+    async def _find_included_inputs(self, source: Directory | Release, location: GitPath) -> Inputs:
         """Return the possible inputs of a source whose GitRepository includes other ones."""
         assert location.artifact
-        if isinstance(source, Folder):
+        if isinstance(source, Directory):
             components = source.overrides.get("components", ())
             paths = [f"{location.path}/{name}" for name in (".", *components)]
         else:
@@ -446,8 +448,8 @@ class SourceInspector:
             return is_distinctive
 
 
-def _add_folders_ending_with(reads: Reads, path: str) -> None:
-    """Record what a path in an artifact may read, if that is built from some subfolder."""
+def _add_directories_ending_with(reads: Reads, path: str) -> None:
+    """Record what a path in an artifact may read, if that is built from some subdirectory."""
     infix = f"/{posixpath.normpath(path)}/"
     tops = {file.partition(infix)[0] for file in list_entries(reads.root, "") if infix in file}
     for top in tops:
@@ -455,9 +457,11 @@ def _add_folders_ending_with(reads: Reads, path: str) -> None:
 
 
 def add_ignore_files(inputs: Inputs) -> Inputs:
-    """Add the `.sourceignore` of each folder that leads to an input of Flux."""
-    folders = {posixpath.dirname(path) for path in inputs.paths}
-    return inputs | Inputs(frozenset(posixpath.join(folder, IGNORE_FILE) for folder in folders))
+    """Add the `.sourceignore` of each directory that leads to an input of Flux."""
+    directories = {posixpath.dirname(path) for path in inputs.paths}
+    return inputs | Inputs(
+        frozenset(posixpath.join(directory, IGNORE_FILE) for directory in directories)
+    )
 
 
 def _keep_reads(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
@@ -467,10 +471,10 @@ def _keep_reads(reads: Reads, step: Callable[..., T], *args: object) -> T | None
     return None
 
 
-def _forget_files(output: RenderResult, folders: tuple[str, ...]) -> RenderResult:
-    """Remove the names of the files in `folders`: reports link only to the planned revision."""
+def _forget_files(output: RenderResult, directories: tuple[str, ...]) -> RenderResult:
+    """Remove the names of the files in `directories`: reports link only to the planned revision."""
     documents = (
-        replace(item, file="") if f"{item.file}/".startswith(folders) else item
+        replace(item, file="") if f"{item.file}/".startswith(directories) else item
         for item in output.documents
     )
     return replace(output, documents=tuple(documents))
@@ -480,5 +484,6 @@ def check_render_size(size_bytes: int) -> None:
     """Raise AgentRejected if the rendered objects are too large to compare."""
     if size_bytes > MAX_OUTPUT_BYTES:
         raise AgentRejected(
-            f"the rendered objects exceed {MAX_OUTPUT_BYTES // 1024**2} MB: plan a smaller folder"
+            f"the rendered objects exceed {MAX_OUTPUT_BYTES // 1024**2} MB: "
+            "plan a smaller directory"
         )

@@ -180,11 +180,11 @@ class RemoteFile:
 class Artifact:
     """The settings of a Flux GitRepository that decide which files Flux sees.
 
-    `includes` has pairs of a folder in the artifact and the path that is copied there.
+    `includes` has pairs of a directory in the artifact and the path that is copied there.
     """
 
     ignore: str = ""
-    sparse_folders: tuple[str, ...] = ()
+    sparse_directories: tuple[str, ...] = ()
     includes: tuple[tuple[str, "GitPath"], ...] = ()
     has_submodules: bool = False
 
@@ -296,8 +296,8 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True)
-class Folder:
-    """A folder to render: with kustomize if it has a kustomization, otherwise as plain manifests.
+class Directory:
+    """A directory to render: with kustomize if it has a kustomization, or else as plain manifests.
 
     `overrides` are fields to set in the kustomization, and `capabilities` override those of its
     charts. `exclude` has patterns for plain manifests.
@@ -372,7 +372,7 @@ class ResourceSet:
     location: GitPath = GitPath(".")
 
 
-def find_includes(source: Folder | Release) -> GitPath | None:
+def find_includes(source: Directory | Release) -> GitPath | None:
     """Return where a source is, if its Flux GitRepository includes other ones."""
     location = source.location
     artifact = location.artifact if isinstance(location, GitPath) else None

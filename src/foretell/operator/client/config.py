@@ -157,7 +157,7 @@ def _is_proxy_url(text: str) -> bool:
 def _read_kubeconfig(file: Path) -> dict[str, Any]:
     """Read a kubeconfig into one map, with keys such as "user alice" and "current-context".
 
-    Relative paths of certificates, keys and tokens are joined to the kubeconfig's folder.
+    Relative paths of certificates, keys and tokens are joined to the kubeconfig's directory.
     """
     try:
         config = yaml.safe_load(file.read_bytes()) or {}

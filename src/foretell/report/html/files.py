@@ -66,6 +66,6 @@ def render_comparison_file(report: TargetReport, before: str, after: str) -> str
 
 
 def render_file(template: str, **values: object) -> str:
-    """Render a template of the folder `file` as a complete HTML document."""
+    """Render a template of the directory `file` as a complete HTML document."""
     page = make_environment().get_template(f"file/{template}")
     return page.render(values, is_file=True, line_limit=MAX_DIFF_LINES)

@@ -44,8 +44,8 @@ def load_statements() -> dict[str, Statement]:
     use as `@NAME`. The text of a statement is constant, so that connections prepare it once.
     """
     statements: dict[str, Statement] = {}
-    folder = files("foretell.server.store").joinpath("sql")
-    sql_files = {file.name: file.read_text("utf-8") for file in folder.iterdir()}
+    directory = files("foretell.server.store").joinpath("sql")
+    sql_files = {file.name: file.read_text("utf-8") for file in directory.iterdir()}
     columns = {
         f"@{name}": text for sql in sql_files.values() for name, text in _COLUMNS.findall(sql)
     }

@@ -91,9 +91,9 @@ async def find_default_branch(repository: Path, name: str | None = None) -> str:
     targets = {ref: link or ref for ref, _, link in fields}
     remotes = sorted({ref.split("/")[2] for ref in targets if ref.startswith("refs/remotes/")})
     remotes.sort(key=lambda remote: remote != "origin")
-    folders = [*(f"refs/remotes/{remote}" for remote in remotes), "refs/heads"]
+    directories = [*(f"refs/remotes/{remote}" for remote in remotes), "refs/heads"]
     names = [name] if name else ["HEAD", "main", "master"]
-    refs = [f"{folder}/{branch}" for folder in folders for branch in names]
+    refs = [f"{directory}/{branch}" for directory in directories for branch in names]
     if len(targets) == 1 and not (remotes or name):
         refs += targets
     return next((targets[ref].split("/", 2)[2] for ref in refs if ref in targets), "")
@@ -106,14 +106,14 @@ async def has_ref(repository: Path, ref: str) -> bool:
 
 
 async def list_ignored(work_tree: Path) -> list[str]:
-    """Return the files and folders that git ignores, or [] if there is no work tree."""
+    """Return the files and directories that git ignores, or [] if there is no work tree."""
     options = "--others", "--ignored", "--exclude-standard", "--directory", "-z"
     completed = await run_git("-C", str(work_tree), "ls-files", *options, env=EMPTY_ENV)
     return [os.fsdecode(name).rstrip("/") for name in completed.stdout.split(b"\0") if name]
 
 
 async def is_uncommitted(repository: Path, path: Path) -> bool:
-    """Return whether the file or folder in the work tree differs from the checked-out commit."""
+    """Return whether the file or directory in the work tree differs from the checked-out commit."""
     options = ("--porcelain", "--untracked-files=all", "--", f":(literal){path}")
     return bool(await _run_git(repository, "status", *options))
 

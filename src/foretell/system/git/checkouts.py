@@ -1,4 +1,4 @@
-"""Check out revisions of repositories into read-only folders in the cache.
+"""Check out revisions of repositories into read-only directories in the cache.
 
 A local repository is read in place. A remote one is fetched into a *mirror*, a bare repository in
 the cache. If the git server allows it, only the requested commits are fetched, without their
@@ -44,7 +44,7 @@ from foretell.text.urls import Url, UrlOrPath
 MAX_TREE_BYTES: Final = 1024**3
 MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
-"""Python 3.11 can't walk or delete about 1,000 nested folders."""
+"""Python 3.11 can't walk or delete about 1,000 nested directories."""
 _MAX_PACK_FILES: Final = 3_000
 _MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
@@ -53,7 +53,7 @@ _REF_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,2
 """A branch, a tag or a commit, but no expression from gitrevisions(7), such as `main~1`."""
 _PRUNE_INTERVAL: Final = timedelta(hours=1)
 _UNUSED_TTL: Final = timedelta(days=7)
-_MAX_FOLDERS: Final = 500
+_MAX_DIRECTORIES: Final = 500
 _SUBMODULE_MODES: Final = b":160000 160000 "
 _WORKTREE_COPIES: Final = "worktree"
 
@@ -68,8 +68,9 @@ class Checkouts:
     `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. Checkouts stay in
     the cache until they have been unused for a week, or until the cache is too full.
 
-    A server sets `roots`: the git objects of a local repository must be in one of these folders.
-    With `roots`, a revision must be a branch, a tag or a commit, not an expression like `main~1`.
+    A server sets `roots`: the git objects of a local repository must be in one of these
+    directories. With `roots`, a revision must be a branch, a tag or a commit, not an expression
+    like `main~1`.
     """
 
     def __init__(
@@ -116,36 +117,36 @@ class Checkouts:
         return sha
 
     async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
-        """Return a read-only folder with the files of commit `sha`, a full id.
+        """Return a read-only directory with the files of commit `sha`, a full id.
 
-        Symlinks in the folder may point outside it, so open files only through `safe_join` or
+        Symlinks in the directory may point outside it, so open files only through `safe_join` or
         `safe_join_tree`. Raises AgentRejected if the commit is missing or too large.
         """
         if not FULL_SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
-        folder = self._checkouts_dir / _make_folder_name(repository) / sha
+        directory = self._checkouts_dir / _make_directory_name(repository) / sha
         try:
-            os.utime(folder)  # marks it as recently used
+            os.utime(directory)  # marks it as recently used
         except FileNotFoundError:
-            await self._extract_once(repository, sha, folder)
-        return folder
+            await self._extract_once(repository, sha, directory)
+        return directory
 
     async def check_out_merge(
         self, repository: UrlOrPath, merge_base: str, tip: str, head: str
     ) -> Path:
-        """Return a read-only folder with the result of merging `head` into `tip`.
+        """Return a read-only directory with the result of merging `head` into `tip`.
 
         The commits are full ids. Raises MergeFailed for a conflict, and otherwise as `resolve`.
         """
         for sha in (merge_base, tip, head):
             clone = await self.fetch(repository, sha)
         merges, sha = await merge_commits(self._mirrors_dir.parent, clone, merge_base, tip, head)
-        folder = self._checkouts_dir / _make_folder_name(repository) / sha
+        directory = self._checkouts_dir / _make_directory_name(repository) / sha
         try:
-            os.utime(folder)  # marks it as recently used
+            os.utime(directory)  # marks it as recently used
         except FileNotFoundError:
-            await self._write_tree(merges / "objects", repository, sha, folder)
-        return folder
+            await self._write_tree(merges / "objects", repository, sha, directory)
+        return directory
 
     async def has_tag(self, repository: UrlOrPath, name: str, plan_id: str = "") -> bool:
         """Return whether the repository has a tag of this name. Raises as `resolve` does."""
@@ -227,8 +228,8 @@ class Checkouts:
         head = await self._resolve_commit(("-C", str(source)), "HEAD")
         committed = await self.check_out(source, head) if head else None
         await self._prune_if_due()
-        folder = self._checkouts_dir / _WORKTREE_COPIES
-        with make_staging_dir(folder) as staging_dir:
+        directory = self._checkouts_dir / _WORKTREE_COPIES
+        with make_staging_dir(directory) as staging_dir:
             content = staging_dir / "tree"
             content.mkdir()
             if committed:
@@ -237,7 +238,7 @@ class Checkouts:
             edited = (name for name, status in statuses.items() if "D" not in status)
             await asyncio.to_thread(tree.copy_entries, source, edited, content)
             return await asyncio.to_thread(
-                tree.publish_read_only, content, folder / staging_dir.stem.lstrip(".")
+                tree.publish_read_only, content, directory / staging_dir.stem.lstrip(".")
             )
 
     async def _read_statuses(self, work_tree: Path) -> dict[str, str]:
@@ -250,14 +251,15 @@ class Checkouts:
         # A name with a final slash is another repository, which isn't a submodule.
         return {entry[3:]: entry[:2] for entry in entries if not entry.endswith("/")}
 
-    async def prune(self, older_than: timedelta, *, max_folders: int = _MAX_FOLDERS) -> int:
+    async def prune(self, older_than: timedelta, *, max_directories: int = _MAX_DIRECTORIES) -> int:
         """Delete checkouts and mirrors that were unused for `older_than`, and return how many.
 
-        Two kinds of folders are deleted sooner, once they have been unused for `MIN_EVICTION_AGE`:
-        copies from `copy_worktree`, and folders beyond the `max_folders` most recently used.
+        Two kinds of directories are deleted sooner, once they have been unused for
+        `MIN_EVICTION_AGE`: copies from `copy_worktree`, and directories beyond the
+        `max_directories` most recently used.
         """
         return await asyncio.to_thread(
-            _prune, self._checkouts_dir, self._mirrors_dir, older_than, max_folders
+            _prune, self._checkouts_dir, self._mirrors_dir, older_than, max_directories
         )
 
     async def _prune_if_due(self) -> None:
@@ -301,7 +303,7 @@ class Checkouts:
         """Return the commit of each reference. Calls with the same `plan_id` share one answer."""
         if not plan_id:
             return await self._list_refs(repository)
-        key = f"{plan_id} {_make_folder_name(repository)}"
+        key = f"{plan_id} {_make_directory_name(repository)}"
         return await self._refs_by_plan.get_or_create(key, partial(self._list_refs, repository))
 
     async def _list_refs(self, repository: Url) -> dict[str, str]:
@@ -351,7 +353,7 @@ class Checkouts:
             raise make_remote_error(repository, completed)
 
     def _get_mirror_path(self, repository: Url) -> Path:
-        return self._mirrors_dir / f"{_make_folder_name(repository)}.git"
+        return self._mirrors_dir / f"{_make_directory_name(repository)}.git"
 
     @asynccontextmanager
     async def _lock_mirror(self, repository: Url) -> AsyncIterator[Path]:
@@ -371,12 +373,12 @@ class Checkouts:
             os.utime(mirror)  # marks it as recently used
             yield mirror
 
-    async def _extract_once(self, repository: UrlOrPath, sha: str, folder: Path) -> None:
+    async def _extract_once(self, repository: UrlOrPath, sha: str, directory: Path) -> None:
         """Check out a commit once for all concurrent callers, even if some are canceled."""
         key = (repository, sha)
         task = self._extractions.get(key)
         if task is None:
-            task = asyncio.create_task(self._extract(repository, sha, folder))
+            task = asyncio.create_task(self._extract(repository, sha, directory))
             task.add_done_callback(partial(self._finish_extraction, key))
             self._extractions[key] = task
         await asyncio.shield(task)
@@ -386,22 +388,22 @@ class Checkouts:
         if not task.cancelled():
             task.exception()  # otherwise asyncio logs an unretrieved exception
 
-    async def _extract(self, repository: UrlOrPath, sha: str, folder: Path) -> Path:
-        """Write a commit's files to `folder`. Fetch the commit first if the mirror lacks it."""
+    async def _extract(self, repository: UrlOrPath, sha: str, directory: Path) -> Path:
+        """Write a commit's files to `directory`. Fetch the commit first if the mirror lacks it."""
         if isinstance(repository, Path):
             return await self._write_tree(
-                await self._find_objects_dir(repository), repository, sha, folder
+                await self._find_objects_dir(repository), repository, sha, directory
             )
         async with self._lock_mirror(repository) as mirror:
             if await self._resolve_commit((f"--git-dir={mirror}",), sha) is None:
                 await self._fetch_commit(mirror, repository, sha)
-            return await self._write_tree(mirror / "objects", repository, sha, folder)
+            return await self._write_tree(mirror / "objects", repository, sha, directory)
 
     async def _find_objects_dir(self, repository: Path) -> Path:
-        """Return the git object folder of a local repository.
+        """Return the git object directory of a local repository.
 
-        On a server, raises AgentRejected if the folder borrows objects from another repository
-        (git's "alternates"), or if the folder or a symlink in it is outside the allowed roots. A
+        On a server, raises AgentRejected if the directory borrows objects from another repository
+        (git's "alternates"), or if the directory or a symlink in it is outside the allowed roots. A
         crafted repository could otherwise read another repository's objects.
         """
         completed = await self._run_git(
@@ -419,16 +421,16 @@ class Checkouts:
         return objects_dir
 
     async def _write_tree(
-        self, objects_dir: Path, repository: UrlOrPath, sha: str, folder: Path
+        self, objects_dir: Path, repository: UrlOrPath, sha: str, directory: Path
     ) -> Path:
-        """Check out `sha` into `folder`, using a temporary repository that shares `objects_dir`.
+        """Check out `sha` into `directory`, using a temporary repository that shares `objects_dir`.
 
         A checkout in the original repository would be unsafe: its config and attributes could make
         git run arbitrary programs.
         """
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
-        with make_staging_dir(folder.parent) as staging_dir:
+        with make_staging_dir(directory.parent) as staging_dir:
             git_dir, content = staging_dir / "git", staging_dir / "tree"
             make_repository_with_alternates(git_dir, objects_dir, sha)
             content.mkdir()
@@ -440,7 +442,7 @@ class Checkouts:
                     raise AgentRejected(
                         f"cannot check out commit {sha} of {repository}: {tail(completed.stderr)}"
                     )
-            return await asyncio.to_thread(tree.publish_read_only, content, folder)
+            return await asyncio.to_thread(tree.publish_read_only, content, directory)
 
     async def _check_size(self, git_dir: Path, repository: UrlOrPath, sha: str) -> None:
         completed = await self._run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha)
@@ -449,7 +451,7 @@ class Checkouts:
         entries = completed.stdout.split(b"\0")
         if any(entry.count(b"/") > _MAX_DEPTH for entry in entries):
             raise AgentRejected(
-                f"commit {sha} of {repository} has folders nested deeper than {_MAX_DEPTH} levels"
+                f"commit {sha} of {repository} nests directories deeper than {_MAX_DEPTH} levels"
             )
         sizes = [entry.split(maxsplit=4)[3] for entry in entries if entry]
         if b"BAD" in sizes:
@@ -478,17 +480,17 @@ def _must_recreate_mirror(mirror: Path) -> bool:
     )
 
 
-def _check_within_roots(folder: Path, roots: Sequence[Path]) -> None:
-    """Raise AgentRejected if the folder, or a link in it, is outside all allowed `roots`."""
+def _check_within_roots(directory: Path, roots: Sequence[Path]) -> None:
+    """Raise AgentRejected if the directory, or a link in it, is outside all allowed `roots`."""
     for root in roots:
-        if is_inside_any(folder, [root]):
-            safe_join_tree(root, os.path.relpath(folder.resolve(), root.resolve()))
+        if is_inside_any(directory, [root]):
+            safe_join_tree(root, os.path.relpath(directory.resolve(), root.resolve()))
             return
-    raise AgentRejected(f"{folder} is not in a folder that the server may read")
+    raise AgentRejected(f"{directory} is not in a directory that the server may read")
 
 
-def _make_folder_name(repository: UrlOrPath) -> str:
-    """Return a folder name for a repository.
+def _make_directory_name(repository: UrlOrPath) -> str:
+    """Return a directory name for a repository.
 
     The name depends on the credentials, so a caller never gets files fetched with someone else's.
     """
@@ -511,16 +513,20 @@ async def _acquire_lock(file: IO[str]) -> None:
             await asyncio.sleep(0.05)
 
 
-def _prune(checkouts_dir: Path, mirrors_dir: Path, older_than: timedelta, max_folders: int) -> int:
+def _prune(
+    checkouts_dir: Path, mirrors_dir: Path, older_than: timedelta, max_directories: int
+) -> int:
     """Delete old checkouts and mirrors, and return how many."""
-    folders = [*checkouts_dir.glob("*/*"), *mirrors_dir.glob("*.git")]
+    directories = [*checkouts_dir.glob("*/*"), *mirrors_dir.glob("*.git")]
     now = time.time()
-    newest_first = sorted((timedelta(seconds=now - path.stat().st_mtime), path) for path in folders)
+    newest_first = sorted(
+        (timedelta(seconds=now - path.stat().st_mtime), path) for path in directories
+    )
     deleted = 0
-    for index, (age, folder) in enumerate(newest_first):
+    for index, (age, directory) in enumerate(newest_first):
         # A copy of a work tree is never reused.
-        is_evictable = index >= max_folders or folder.parent.name == _WORKTREE_COPIES
+        is_evictable = index >= max_directories or directory.parent.name == _WORKTREE_COPIES
         if age > older_than or (is_evictable and age > MIN_EVICTION_AGE):
-            tree.remove_read_only(folder)
+            tree.remove_read_only(directory)
             deleted += 1
     return deleted

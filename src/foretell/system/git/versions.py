@@ -13,9 +13,9 @@ from foretell.text.urls import UrlOrPath
 
 @dataclass(frozen=True, slots=True)
 class VersionFiles:
-    """A read-only folder with the files of `commit`.
+    """A read-only directory with the files of `commit`.
 
-    If `merged_into` is set, the folder has the result of merging `commit` into that commit.
+    If `merged_into` is set, the directory has the result of merging `commit` into that commit.
     """
 
     root: Path

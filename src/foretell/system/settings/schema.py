@@ -131,17 +131,17 @@ class InstallationSettings(_SettingsGroup):
     """Settings that all processes of an installation share."""
 
     database_url: SecretStr | None = None
-    """PostgreSQL 15 or newer. By default, an embedded one runs in the data folder."""
+    """PostgreSQL 15 or newer. By default, an embedded one runs in the data directory."""
     data_dir: AbsolutePath = Field(default_factory=find_data_dir)
-    """The data folder. Default: `$XDG_DATA_HOME/foretell`, or `/var/lib/foretell` for root."""
+    """The data directory. Default: `$XDG_DATA_HOME/foretell`, or `/var/lib/foretell` for root."""
     cache_dir: AbsolutePath = Field(default_factory=find_cache_dir)
-    """The cache folder, which you can delete at any time. Default: `$XDG_CACHE_HOME/foretell`."""
+    """The cache directory, which is safe to delete. Default: `$XDG_CACHE_HOME/foretell`."""
     max_cache_size: ByteSize = Field(default=ByteSize(20 * 1024**3), gt=0)
     """The size at which a server deletes repositories and charts that it hasn't used for an
     hour."""
     secret_key: SecretStr | None = None
     """The key for hashes and placeholders: at least 32 bytes, and the same for all servers and
-    workers. By default, one is created in the data folder."""
+    workers. By default, one is created in the data directory."""
     log_format: Literal["console", "json"] = "console"
     """The format of the log."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
@@ -204,15 +204,15 @@ class ServerSettings(_SettingsGroup):
 
 
 class AccessSettings(_SettingsGroup):
-    """The folders and hosts that a server may access.
+    """The directories and hosts that a server may access.
 
     Agents declare their own settings: see `foretell.system.settings.agents`.
     """
 
     chart_roots: tuple[Path, ...] = ()
-    """Folders in which a server may read charts, manifests and repositories by path."""
+    """Directories in which a server may read charts, manifests and repositories by path."""
     secret_roots: tuple[Path, ...] = ()
-    """Folders in which a server may read `{file: PATH}` references."""
+    """Directories in which a server may read `{file: PATH}` references."""
     private_hosts: tuple[PrivateHost, ...] = ()
     """The private hosts that a server or `--comment` may connect to, such as
     `argocd.internal,10.20.0.0/16`."""
@@ -244,7 +244,7 @@ class ToolSettings(_SettingsGroup):
     validate_objects: bool = True
     """Whether a private kube-apiserver validates changed objects."""
     crd_schemas: NonEmptyStr | None = None
-    """A folder or URL with JSON schemas for the custom resources whose CRD is unknown, as
+    """A directory or URL with JSON schemas for the custom resources whose CRD is unknown, as
     `GROUP/KIND_VERSION.json`."""
 
 

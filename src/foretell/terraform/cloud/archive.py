@@ -45,8 +45,8 @@ class _Rule:
 class TerraformIgnore:
     """The rules of a `.terraformignore`. The last one that matches a path wins.
 
-    Unlike in `.gitignore`, a pattern without a leading "/" matches in every folder, and "!" can
-    include files of an excluded folder.
+    Unlike in `.gitignore`, a pattern without a leading "/" matches in every directory, and "!" can
+    include files of an excluded directory.
     """
 
     def __init__(self, lines: Iterable[str]) -> None:
@@ -81,26 +81,26 @@ def _parse_rule(line: str) -> _Rule:
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """A packed configuration. `modules` are the folders with Terraform files, "" is the root."""
+    """A packed configuration. `modules` are directories with Terraform files, "" is the root."""
 
     content: bytes = field(repr=False)
     modules: frozenset[str] = field(repr=False)
 
-    def check_module(self, folder: str) -> None:
-        """Raise AgentRejected if `folder` has no Terraform files.
+    def check_module(self, directory: str) -> None:
+        """Raise AgentRejected if `directory` has no Terraform files.
 
         Planning an empty configuration would show every resource as destroyed.
         """
-        name = os.path.normpath(folder.strip("/"))
+        name = os.path.normpath(directory.strip("/"))
         if ("" if name == os.curdir else name) not in self.modules:
             raise AgentRejected(
-                f"no Terraform files in {folder or 'the archive'}: check repository.path, the "
+                f"no Terraform files in {directory or 'the archive'}: check repository.path, the "
                 "workspace's working directory and .terraformignore"
             )
 
 
 class ArchiveCache:
-    """Pack each folder of a commit once for all targets of a plan."""
+    """Pack each directory of a commit once for all targets of a plan."""
 
     def __init__(self, isolation: Isolation) -> None:
         self._isolation = isolation
@@ -140,7 +140,7 @@ def digest_run_files(tree: Path, path: str, working_directory: str) -> str:
 
 
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
-    """Return the folder of the repository that becomes the archive's root.
+    """Return the directory of the repository that becomes the archive's root.
 
     Normally that is `path`. But HCP Terraform looks for the workspace's working directory inside
     the archive. So if `path` is the working directory, return "" to pack the whole repository.
@@ -159,7 +159,7 @@ def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
         return path
     raise AgentRejected(
         f"the workspace's working directory {workdir!r} and repository.path {path!r} differ: use "
-        "the same folder, or omit repository.path"
+        "the same directory, or omit repository.path"
     )
 
 
@@ -169,18 +169,18 @@ def pack(tree: Path, root: str) -> Archive:
     Raises AgentRejected if a link points outside the archive, or if the archive is larger than
     `MAX_BYTES`.
     """
-    folder = safe_join(tree, root)
-    if not folder.is_dir():
-        raise AgentRejected(f"there is no folder {root!r} in the repository at this commit")
-    ignore = TerraformIgnore(_read_ignore_lines(folder))
-    names = sorted(_list_files(folder, ignore), key=os.fsencode)
+    directory = safe_join(tree, root)
+    if not directory.is_dir():
+        raise AgentRejected(f"there is no directory {root!r} in the repository at this commit")
+    ignore = TerraformIgnore(_read_ignore_lines(directory))
+    names = sorted(_list_files(directory, ignore), key=os.fsencode)
     buffer = io.BytesIO()
     with (
         gzip.GzipFile(filename="", fileobj=buffer, mode="wb", compresslevel=6, mtime=0) as packed,
         tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar,
     ):
         for name in names:
-            _add_entry(tar, folder, name)
+            _add_entry(tar, directory, name)
             _check_size(buffer, root)
     _check_size(buffer, root)
     modules = (os.path.dirname(name) for name in names if name.endswith(CONFIGURATION_SUFFIXES))
@@ -195,8 +195,8 @@ def _check_size(buffer: io.BytesIO, root: str) -> None:
         )
 
 
-def _read_ignore_lines(folder: Path) -> list[str]:
-    path = folder / IGNORE_FILE
+def _read_ignore_lines(directory: Path) -> list[str]:
+    path = directory / IGNORE_FILE
     if path.is_symlink() or not path.is_file():
         return []
     with path.open("rb") as file:
@@ -206,23 +206,23 @@ def _read_ignore_lines(folder: Path) -> list[str]:
     return content.decode("utf-8", "replace").splitlines()
 
 
-def _list_files(folder: Path, ignore: TerraformIgnore) -> Iterator[str]:
+def _list_files(directory: Path, ignore: TerraformIgnore) -> Iterator[str]:
     """Yield the relative paths of the files and symbolic links that `ignore` doesn't exclude."""
-    for parent, folders, files in os.walk(folder):
-        links = [name for name in folders if Path(parent, name).is_symlink()]
-        if parent == str(folder) and ".git" in folders:
-            folders.remove(".git")
+    for parent, directories, files in os.walk(directory):
+        links = [name for name in directories if Path(parent, name).is_symlink()]
+        if parent == str(directory) and ".git" in directories:
+            directories.remove(".git")
         for name in (*files, *links):
-            path = Path(parent, name).relative_to(folder).as_posix()
+            path = Path(parent, name).relative_to(directory).as_posix()
             if not ignore.is_excluded(path):
                 yield path
 
 
-def _add_entry(tar: tarfile.TarFile, folder: Path, name: str) -> None:
-    path = folder / name
+def _add_entry(tar: tarfile.TarFile, directory: Path, name: str) -> None:
+    path = directory / name
     entry = tarfile.TarInfo(name)
     if path.is_symlink():
-        entry.type, entry.linkname, entry.mode = tarfile.SYMTYPE, _read_link(folder, name), 0o777
+        entry.type, entry.linkname, entry.mode = tarfile.SYMTYPE, _read_link(directory, name), 0o777
         tar.addfile(entry)
         return
     entry.mode = 0o755 if os.access(path, os.X_OK) else 0o644
@@ -231,10 +231,10 @@ def _add_entry(tar: tarfile.TarFile, folder: Path, name: str) -> None:
         tar.addfile(entry, file)
 
 
-def _read_link(folder: Path, name: str) -> str:
-    """Return a symlink's target. Raises AgentRejected if it's absolute or leaves `folder`."""
-    target = os.readlink(folder / name)
-    if os.path.isabs(target) or not _points_inside(folder, name):
+def _read_link(directory: Path, name: str) -> str:
+    """Return a symlink's target. Raises AgentRejected if it's absolute or leaves `directory`."""
+    target = os.readlink(directory / name)
+    if os.path.isabs(target) or not _points_inside(directory, name):
         raise AgentRejected(
             f"{name} links to a file outside of the upload: set a working directory in the "
             f"workspace to upload the whole repository, or exclude the link in {IGNORE_FILE}"
@@ -242,9 +242,9 @@ def _read_link(folder: Path, name: str) -> str:
     return target
 
 
-def _points_inside(folder: Path, name: str) -> bool:
+def _points_inside(directory: Path, name: str) -> bool:
     try:
-        safe_join(folder, name)
+        safe_join(directory, name)
     except AgentRejected:
         return False
     return True

@@ -49,7 +49,7 @@ class Template(BaseModel):
 
 
 class CloudRepository(BaseModel):
-    """The repository with the configuration. `path` is the folder of the root module.
+    """The repository with the configuration. `path` is the directory of the root module.
 
     `token` gives access to a private repository over https.
     """
@@ -61,7 +61,7 @@ class CloudRepository(BaseModel):
     path: Annotated[
         str, Field(max_length=1024), make_pattern_validator(r"[^\0\n]*", "one line")
     ] = ""
-    """The folder of the root module."""
+    """The directory of the root module."""
     token: Token | None = Field(default=None, repr=False)
     """A secret reference to a token for a private repository."""
 

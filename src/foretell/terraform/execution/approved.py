@@ -41,8 +41,8 @@ from foretell.terraform.isolation import (
     can_isolate,
     confine_apply,
     confine_plan,
-    create_state_folder,
-    list_git_folders,
+    create_state_directory,
+    list_git_directories,
 )
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import (
@@ -89,7 +89,7 @@ _OVERRIDE_AGAIN: Final = (
 )
 _WORKSPACES: Final = "terraform.tfstate.d"
 _TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
-"""Of all the variables of a job, these name the folders that Terraform may have to write to."""
+"""Of all the variables of a job, these name the directories that Terraform may have to write to."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -139,8 +139,8 @@ class UnapprovedPlan:
 class ApprovedApply:
     """One apply. `plan_hash` is an approval, or a hash that covers only the plan's changes.
 
-    `folder` is the root module in the work tree. Terraform runs in a clean copy of `stack`, or
-    without one in `folder`, where no approval matches. `environment` has none of Foretell's
+    `directory` is the root module in the work tree. Terraform runs in a clean copy of `stack`, or
+    without one in `directory`, where no approval matches. `environment` has none of Foretell's
     secrets, and `private_files` are hidden from Terraform. For a merged pull request, `merged`
     takes the place of `plan_hash`.
     """
@@ -148,7 +148,7 @@ class ApprovedApply:
     plan_hash: str
     plan_key: bytes
     executable: Path
-    folder: Path
+    directory: Path
     stack: Stack | None
     environment: Mapping[str, str]
     request: RunRequest
@@ -197,7 +197,7 @@ async def apply_approved(
         if unit := _prepare_unit(apply, work, tmp, is_confined=is_confined):
             environment, reviewer.unit = unit.adapt_environment(root.environment), unit
             root = RootModule((str(unit.executable),), unit.module, environment)
-        cleanup.callback(_keep_errored_state, root.folder, apply.folder)
+        cleanup.callback(_keep_errored_state, root.directory, apply.directory)
         if is_confined:
             confinement = _confine(apply, settings, work, tmp)
             confinement = unit.adapt_confinement(confinement) if unit else confinement
@@ -209,7 +209,9 @@ async def apply_approved(
             file = work / "backendConfig"  # in an argument, `ps` would show the values
             file.write_text(format_backend_config(apply.merged.backend_config), encoding="utf-8")
             request = replace(request, backend_config=(str(file),))
-        runner = Runner(request, root, masker, control, plan_key=apply.plan_key, plan_folder=work)
+        runner = Runner(
+            request, root, masker, control, plan_key=apply.plan_key, plan_directory=work
+        )
         result = reviewer.check_result(await runner.execute())
         return ApplyOutcome(
             result,
@@ -223,7 +225,7 @@ async def apply_approved(
 
 def _confine(apply: ApprovedApply, settings: AgentSettings, work: Path, tmp: Path) -> Confinement:
     """Return the confinement for the steps before the approval is checked."""
-    private = *settings.private_paths, *apply.private_files, *list_git_folders(apply.folder)
+    private = *settings.private_paths, *apply.private_files, *list_git_directories(apply.directory)
     needed = [apply.executable, *([apply.terragrunt.path] if apply.terragrunt else ())]
     environment = {
         name: value
@@ -233,9 +235,9 @@ def _confine(apply: ApprovedApply, settings: AgentSettings, work: Path, tmp: Pat
     confinement = confine_plan(work, tmp, environment, private, needed)
     if apply.stack:
         return confinement
-    data_dir = apply.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+    data_dir = apply.directory / (environment.get("TF_DATA_DIR") or DATA_DIR)
     data_dir.mkdir(parents=True, exist_ok=True)
-    return allow_writing(confinement, [apply.folder, data_dir.resolve()])
+    return allow_writing(confinement, [apply.directory, data_dir.resolve()])
 
 
 def _prepare_unit(
@@ -245,30 +247,37 @@ def _prepare_unit(
         return None
     assert apply.terragrunt is not None, "a unit needs Terragrunt"
     checkout = Path(
-        os.path.normpath(apply.folder / posixpath.relpath("/", f"/{apply.stack.module}"))
+        os.path.normpath(apply.directory / posixpath.relpath("/", f"/{apply.stack.module}"))
     )
     unit_tools = UnitTools(apply.terragrunt, apply.executable, checkout, is_confined)
     return prepare_unit(apply.stack, work, tmp, unit_tools)
 
 
 def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootModule:
-    folder, environment = apply.folder, {"HOME": str(tmp), **apply.environment, "TMPDIR": str(tmp)}
+    directory, environment = (
+        apply.directory,
+        {"HOME": str(tmp), **apply.environment, "TMPDIR": str(tmp)},
+    )
     if apply.stack:
-        folder, environment["TF_DATA_DIR"] = apply.stack.copy_to(work / "tree"), DATA_DIR
+        directory, environment["TF_DATA_DIR"] = apply.stack.copy_to(work / "tree"), DATA_DIR
         # The cache in the user's CLI config is read-only.
         environment.setdefault("TF_PLUGIN_CACHE_DIR", str(tmp))
         workspace = Path(_WORKSPACES, environment.get("TF_WORKSPACE", ""))
-        if (apply.folder / workspace).is_dir():  # `init` checks that the workspace exists
-            (folder / workspace).mkdir(parents=True, exist_ok=True)
-    return RootModule((str(apply.executable),), folder, environment)
+        if (apply.directory / workspace).is_dir():  # `init` checks that the workspace exists
+            (directory / workspace).mkdir(parents=True, exist_ok=True)
+    return RootModule((str(apply.executable),), directory, environment)
 
 
-def _keep_errored_state(copy: Path, folder: Path) -> None:
+def _keep_errored_state(copy: Path, directory: Path) -> None:
     """Move a state that Terraform couldn't save out of the copy, which is about to be deleted."""
-    if copy != folder and os.path.isfile(copy / ERRORED_STATE) and folder == folder.resolve():
-        (folder / ERRORED_STATE).unlink(missing_ok=True)  # the apply may have left a link there
-        shutil.copy(copy / ERRORED_STATE, folder / ERRORED_STATE)
-        (folder / ERRORED_STATE).chmod(0o600)
+    if (
+        copy != directory
+        and os.path.isfile(copy / ERRORED_STATE)
+        and directory == directory.resolve()
+    ):
+        (directory / ERRORED_STATE).unlink(missing_ok=True)  # the apply may have left a link there
+        shutil.copy(copy / ERRORED_STATE, directory / ERRORED_STATE)
+        (directory / ERRORED_STATE).chmod(0o600)
 
 
 @dataclass(slots=True, repr=False)
@@ -299,14 +308,14 @@ class _ApprovalReviewer:
 
     async def prepare(self, terraform: Terraform) -> Terraform:
         environment = terraform.environment
-        data_dir = terraform.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+        data_dir = terraform.directory / (environment.get("TF_DATA_DIR") or DATA_DIR)
         merged = self.apply.merged
         workspace = merged.workspace if merged else _find_workspace(data_dir, environment)
         confinement = terraform.limits.confinement
         top = confinement.work if confinement and self.apply.stack else None
         try:
             self.installation = read_installation(
-                terraform.folder, data_dir, workspace, top or Path("/")
+                terraform.directory, data_dir, workspace, top or Path("/")
             )
         except AgentRejected as error:
             raise RunFailed(ErrorKind.BLOCKED, error.message) from error
@@ -317,19 +326,19 @@ class _ApprovalReviewer:
                 "the state is a file in the checkout, which this job would lose: add a backend"
             )
             raise RunFailed(ErrorKind.BLOCKED, message)
-        state_folder = self._find_state_folder()
+        state_directory = self._find_state_directory()
         if merged and workspace:
             await self._select_workspace(terraform, workspace, merged.ambiguity_if_no_state)
         if self.apply.stack and self.installation.backend.relative_state_path:
             await self._use_state_of_work_tree(terraform)
         # A local state is read-only so far. The apply locks it, and refuses a stale plan.
-        return replace(terraform, lock_timeout=None) if state_folder else terraform
+        return replace(terraform, lock_timeout=None) if state_directory else terraform
 
     async def _select_workspace(self, terraform: Terraform, name: str, ambiguity: str) -> None:
         """Create a missing workspace, unless it's a guess. Then refuse with the `ambiguity`."""
         if not ambiguity:
-            if state_folder := self._find_state_folder():  # Terraform can't create it yet
-                create_state_folder(state_folder, terraform.limits.confinement)
+            if state_directory := self._find_state_directory():  # Terraform can't create it yet
+                create_state_directory(state_directory, terraform.limits.confinement)
             await terraform.select_workspace(name, "-or-create")
             return
         try:
@@ -342,19 +351,19 @@ class _ApprovalReviewer:
     def permit(self, terraform: Terraform) -> Terraform:
         limits = terraform.limits
         if limits.confinement:
-            confinement = confine_apply(limits.confinement, self._find_state_folder())
+            confinement = confine_apply(limits.confinement, self._find_state_directory())
             limits = replace(limits, confinement=confinement)
         return replace(terraform, limits=limits, lock_timeout=self.apply.request.lock_timeout)
 
-    def _find_state_folder(self) -> Path | None:
-        """Return the folder of a local state, or None for another backend."""
+    def _find_state_directory(self) -> Path | None:
+        """Return the directory of a local state, or None for another backend."""
         backend = self.installation.backend
         if backend.type not in ("", LOCAL_BACKEND):
             return None
         if backend.workspace == DEFAULT_WORKSPACE:
-            return self.apply.folder / posixpath.dirname(str(backend.settings.get("path", "")))
+            return self.apply.directory / posixpath.dirname(str(backend.settings.get("path", "")))
         workspaces = str(backend.settings.get("workspace_dir", _WORKSPACES))
-        return self.apply.folder / workspaces / backend.workspace
+        return self.apply.directory / workspaces / backend.workspace
 
     def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         apply = self.apply
@@ -453,14 +462,14 @@ class _ApprovalReviewer:
             raise RunFailed(ErrorKind.BLOCKED, message)
 
     async def _use_state_of_work_tree(self, terraform: Terraform) -> None:
-        """Point a local backend at the real folder. In the copy, the new state would be lost."""
+        """Point a local backend at the real directory. In the copy, the new state would be lost."""
         backend = self.installation.backend
         if not backend.type:
             block = f'terraform {{\n  backend "{LOCAL_BACKEND}" {{}}\n}}\n'
             # A fixed name could be that of an approved file.
-            (terraform.folder / f"{token_hex(8)}_override.tf").write_text(block)
+            (terraform.directory / f"{token_hex(8)}_override.tf").write_text(block)
         paths = {"path": "terraform.tfstate", "workspace_dir": _WORKSPACES, **backend.settings}
-        config = (f"{name}={self.apply.folder / path}" for name, path in paths.items())
+        config = (f"{name}={self.apply.directory / path}" for name, path in paths.items())
         await replace(terraform, log=lambda _: None).init(config, "-reconfigure")
 
     def _check_hash(self, plan: ParsedPlan, plan_file: Path) -> None:
@@ -481,7 +490,7 @@ class _ApprovalReviewer:
     def _check_selected_backend(self) -> None:
         """Refuse a hash that was probably made for another state than the clean copy has."""
         environment, backend = self.apply.environment, self.installation.backend
-        data_dir = self.apply.folder / (environment.get("TF_DATA_DIR") or DATA_DIR)
+        data_dir = self.apply.directory / (environment.get("TF_DATA_DIR") or DATA_DIR)
         selected = read_backend(data_dir, _find_workspace(data_dir, environment))
         expected = selected if selected.type else replace(backend, workspace=selected.workspace)
         if expected.location != backend.location:

@@ -68,7 +68,7 @@ async def run_job(
 def _make_runner(
     request: RunRequest, pod: Pod, parent_env: Mapping[str, str], control: RunControl
 ) -> Runner:
-    """Check the module, and set up the working folder, environment and masking for a run."""
+    """Check the module, and set up the working directory, environment and masking for a run."""
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
@@ -84,7 +84,7 @@ def _make_runner(
     if (root / _TFVARS_FILE).exists():
         request = replace(request, plan_options=(f"-var-file={_TFVARS_FILE}",))
     module = RootModule(command, root, environment)
-    return Runner(request, module, masker, control, plan_key=plan_key, plan_folder=pod.workdir)
+    return Runner(request, module, masker, control, plan_key=plan_key, plan_directory=pod.workdir)
 
 
 def _check_module(module: Path) -> None:
@@ -94,7 +94,7 @@ def _check_module(module: Path) -> None:
 
 
 def _find_runtime(name: str) -> str:
-    """Return the path of `terraform` or `tofu`. Absolute, so that it works from any folder."""
+    """Return the path of `terraform` or `tofu`. Absolute, so that it works from any directory."""
     if path := search_path(name):
         return str(path)
     message = f"{name} is not an executable: add terraform or tofu, or set --bin"
@@ -102,7 +102,7 @@ def _find_runtime(name: str) -> str:
 
 
 def _copy_config(config: Path, root: Path) -> None:
-    """Copy the files of `config`, the root module, to `root`. Subfolders are skipped."""
+    """Copy the files of `config`, the root module, to `root`. Subdirectories are skipped."""
     files = [file for file in config.iterdir() if file.is_file()]
     if not any(file.name.endswith(CONFIGURATION_SUFFIXES) for file in files):
         raise InvalidRequest(
@@ -145,7 +145,7 @@ def _filter_environment(parent_env: Mapping[str, str], control: RunControl) -> d
 
 
 def _configure_runtime(pod: Pod) -> dict[str, str]:
-    """Return the environment variables that make Terraform use the pod's working folder.
+    """Return the environment variables that make Terraform use the pod's working directory.
 
     If the image has providers, also write a CLI configuration that allows only those.
     """

@@ -79,10 +79,10 @@ class RunControl:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class RootModule:
-    """A folder, and the command and environment with which to run Terraform in it."""
+    """A directory, and the command and environment with which to run Terraform in it."""
 
     command: tuple[str, ...]
-    folder: Path
+    directory: Path
     environment: Mapping[str, str]
     confinement: Confinement | None = None
 
@@ -157,7 +157,7 @@ class RunRequest:
 
 
 class Runner:
-    """Runs one operation. The plan file is written to `plan_folder`, and deleted at the end.
+    """Runs one operation. The plan file is written to `plan_directory`, and deleted at the end.
 
     `plan_key` is the key for the plan hash. It's only used for `Operation.PLAN`, or if
     `RunRequest.checks_plan_before_apply` is true.
@@ -171,14 +171,14 @@ class Runner:
         control: RunControl,
         *,
         plan_key: bytes,
-        plan_folder: Path,
+        plan_directory: Path,
     ) -> None:
         self._request, self._masker, self._plan_key = request, masker, plan_key
         self._log, self._stopping = control.log, control.stopping
         self._mask_address = masker.mask_address
         self._terraform = Terraform(
             root.command,
-            root.folder,
+            root.directory,
             root.environment,
             make_apply_limits(control.stop_timeout, root.confinement),
             request.lock_timeout,
@@ -186,7 +186,7 @@ class Runner:
             control.log,
             request.early_variables,
         )
-        self._plan_file = plan_folder / f"{request.operation}.tfplan"
+        self._plan_file = plan_directory / f"{request.operation}.tfplan"
         self._result = make_result(request.operation)
         self.progress = ApplyProgress()
         self.completed: list[str] = []
@@ -203,7 +203,7 @@ class Runner:
         except RunFailed as failure:
             self._result = replace(self._result, error=failure.error)
         finally:
-            with suppress(OSError):  # the configuration's code may have put a folder there
+            with suppress(OSError):  # the configuration's code may have put a directory there
                 self._plan_file.unlink()
         steps = tuple(RunnerStep(*step) for step in self._terraform.steps)
         return replace(self._result, runtime=runtime, steps=steps)
@@ -319,7 +319,7 @@ class Runner:
 
     async def _push_errored_state(self) -> str:
         """Push `errored.tfstate` if it exists, even during shutdown. Return a status message."""
-        file = self._terraform.folder / ERRORED_STATE
+        file = self._terraform.directory / ERRORED_STATE
         if not file.exists():
             return ""
         try:

@@ -105,7 +105,7 @@ def marks_root_module(path: str, read: Callable[[str], str | None]) -> bool:
 
 
 def parse_module(files: Mapping[str, str]) -> ParsedModule:
-    """Parse the configuration files among the texts of a folder's files, by name."""
+    """Parse the configuration files among the texts of a directory's files, by name."""
     names = [name for name in files if name.endswith(CONFIGURATION_SUFFIXES) and name[0] != "."]
     names.sort(key=lambda name: (bool(_OVERRIDE_FILE.search(name)), name))
     texts = [convert_to_native(name, files[name]) for name in names]
@@ -122,14 +122,15 @@ def parse_module(files: Mapping[str, str]) -> ParsedModule:
 
 
 def read_interface(
-    inputs: StackInputs, read_folder: Callable[[str], Mapping[str, str]]
+    inputs: StackInputs, read_directory: Callable[[str], Mapping[str, str]]
 ) -> StackInterface:
     """Return a stack's interface. Modules that `init` downloads aren't read.
 
-    `read_folder` returns the texts of the configuration and variables files in a folder, by name.
+    `read_directory` returns the texts of the configuration and variables files in a directory, by
+    name.
     """
     try:
-        return _read_root_module(_StackReader(inputs, read_folder), inputs)
+        return _read_root_module(_StackReader(inputs, read_directory), inputs)
     except RecursionError:  # a module calls itself
         return StackInterface(reads=(_ANY_STATE,))
 
@@ -169,19 +170,19 @@ def read_values(name: str, text: str) -> dict[str, Any] | None:
 
 
 def list_guarded(
-    folder: str, read_folder: Callable[[str], Mapping[str, str]], callers: Sequence[str] = ()
+    directory: str, read_directory: Callable[[str], Mapping[str, str]], callers: Sequence[str] = ()
 ) -> Iterator[str]:
     """Yield the addresses of the resource blocks with `prevent_destroy`, also in local modules."""
-    module = parse_module(read_folder(folder))
+    module = parse_module(read_directory(directory))
     for (kind, *labels), block in module.blocks.items():
         guards = (child.attributes.get("prevent_destroy") for child in block.blocks)
         if kind == "resource" and any(Evaluator().evaluate(node) is True for node in guards):
             yield ".".join(labels)
     for name, block in module.select("module").items():
         source = convert_to_text(Evaluator().evaluate(block.attributes.get("source")))
-        child = posixpath.normpath(f"/{folder}/{source}").lstrip("/")
+        child = posixpath.normpath(f"/{directory}/{source}").lstrip("/")
         if source.startswith(("./", "../")) and is_known(source) and child not in callers:
-            addresses = list_guarded(child, read_folder, (*callers, folder))
+            addresses = list_guarded(child, read_directory, (*callers, directory))
             yield from (f"module.{name}.{address}" for address in addresses)
 
 
@@ -204,13 +205,13 @@ def have_same_backend(base: Mapping[str, str], head: Mapping[str, str]) -> bool:
 
 
 def list_encryption_settings(
-    inputs: StackInputs, read_folder: Callable[[str], Mapping[str, str]]
+    inputs: StackInputs, read_directory: Callable[[str], Mapping[str, str]]
 ) -> list[str]:
     """Return each setting of the root module's `encryption` block. They may have secrets.
 
     Source: OpenTofu's docs, "State and Plan Encryption".
     """
-    reader = _StackReader(inputs, read_folder)
+    reader = _StackReader(inputs, read_directory)
     root = reader.load(inputs.module)
     if "encryption" not in root.text or ("terraform",) not in root.blocks:
         return []
@@ -238,14 +239,14 @@ def _evaluate_body(block: HclBlock, scope: Evaluator) -> dict[str, Any]:
 @dataclass(slots=True)
 class _StackReader:
     inputs: StackInputs
-    read_folder: Callable[[str], Mapping[str, str]]
+    read_directory: Callable[[str], Mapping[str, str]]
     modules: dict[str, ParsedModule] = field(default_factory=dict)
     calls_left: int = _MAX_MODULE_CALLS
 
-    def load(self, folder: str) -> ParsedModule:
-        if folder not in self.modules:
-            self.modules[folder] = parse_module(self.read_folder(folder))
-        return self.modules[folder]
+    def load(self, directory: str) -> ParsedModule:
+        if directory not in self.modules:
+            self.modules[directory] = parse_module(self.read_directory(directory))
+        return self.modules[directory]
 
     def read_variables(self, root: ParsedModule) -> dict[str, Any]:
         """Return the root module's inputs (Terraform, "Variable Definition Precedence")."""
@@ -255,17 +256,17 @@ class _StackReader:
             name: UNKNOWN if value.lstrip()[:1] in ("[", "{") else value
             for name, value in self.inputs.variables.items()
         }
-        names = sorted(filter(AUTO_VAR_FILE.search, self.read_folder(module)))
+        names = sorted(filter(AUTO_VAR_FILE.search, self.read_directory(module)))
         names.sort(key=lambda name: ".auto." in name)
         for path in (*(posixpath.join(module, name) for name in names), *self.inputs.var_files):
-            folder, name = posixpath.split(path)
-            file = read_values(name, self.read_folder(folder).get(name, "!"))
+            directory, name = posixpath.split(path)
+            file = read_values(name, self.read_directory(directory).get(name, "!"))
             values |= dict.fromkeys(declared, UNKNOWN) if file is None else file
         return values
 
-    def make_scope(self, folder: str, arguments: Mapping[str, Any]) -> Evaluator:
-        module, root = self.load(folder), f"{TREE}/{self.inputs.module}".rstrip("/")
-        path = posixpath.relpath(f"/{folder}", f"/{self.inputs.module}")
+    def make_scope(self, directory: str, arguments: Mapping[str, Any]) -> Evaluator:
+        module, root = self.load(directory), f"{TREE}/{self.inputs.module}".rstrip("/")
+        path = posixpath.relpath(f"/{directory}", f"/{self.inputs.module}")
         names = {
             "var": {
                 name: _read_variable(block, arguments.get(name))
@@ -281,13 +282,15 @@ class _StackReader:
 
     def _read_file(self, path: str) -> str:
         """Evaluate `file` for the files that are read anyway, such as the stack's backend file."""
-        folder, name = posixpath.split(join(self.inputs.module, path))
-        if not is_known(path) or folder.startswith(("/", "..")):
+        directory, name = posixpath.split(join(self.inputs.module, path))
+        if not is_known(path) or directory.startswith(("/", "..")):
             return UNKNOWN
-        return self.read_folder(folder).get(name, UNKNOWN)
+        return self.read_directory(directory).get(name, UNKNOWN)
 
-    def find_reads(self, folder: str, scope: Evaluator, *, is_certain: bool) -> Iterator[StateRead]:
-        module = self.load(folder)
+    def find_reads(
+        self, directory: str, scope: Evaluator, *, is_certain: bool
+    ) -> Iterator[StateRead]:
+        module = self.load(directory)
         self.calls_left -= 1
         if self.calls_left < 0 or (not module.is_valid and REMOTE_STATE in module.text):
             yield _ANY_STATE
@@ -307,10 +310,10 @@ class _StackReader:
                 names = (convert_to_text(instance.evaluate(node)) for node in nodes)
                 yield StateRead(f"remote:{'/'.join(names)}", is_certain=False)
         for block in module.select("module").values():
-            yield from self._follow_call(folder, block, scope, is_certain=is_certain)
+            yield from self._follow_call(directory, block, scope, is_certain=is_certain)
 
     def _follow_call(
-        self, folder: str, block: HclBlock, scope: Evaluator, *, is_certain: bool
+        self, directory: str, block: HclBlock, scope: Evaluator, *, is_certain: bool
     ) -> Iterator[StateRead]:
         source = convert_to_text(scope.evaluate(block.attributes.get("source"), ""))
         if not source.startswith(("./", "../", UNKNOWN)):
@@ -318,7 +321,7 @@ class _StackReader:
         if not is_known(source):
             yield _ANY_STATE
             return
-        child = posixpath.normpath(f"/{folder}/{source}").lstrip("/")
+        child = posixpath.normpath(f"/{directory}/{source}").lstrip("/")
         module = self.load(child)
         if REMOTE_STATE in module.text or _HCP_OUTPUTS in module.text or module.select("module"):
             for instance, exists in _list_instances(block, scope):

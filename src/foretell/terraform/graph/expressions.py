@@ -71,13 +71,13 @@ def convert_to_text(value: Any) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Evaluator:
-    """Evaluates expressions of one module. `folder` is Terraform's working directory.
+    """Evaluates expressions of one module. `directory` is Terraform's working directory.
 
     `names` has the values of `var`, `path`, `each` and so on. `local_values` are evaluated once.
     """
 
     names: Mapping[str, Any] = field(default_factory=dict)
-    folder: str = UNKNOWN
+    directory: str = UNKNOWN
     local_expressions: Mapping[str, Node] = field(default_factory=dict)
     local_values: dict[str, Any] = field(default_factory=dict)
     functions: Mapping[str, Callable[..., Any]] = field(default_factory=dict)
@@ -198,7 +198,7 @@ class Evaluator:
         if name in self.functions:
             return self.functions[name](*arguments)
         if name == "abspath":
-            return _make_absolute(self.folder, *arguments)
+            return _make_absolute(self.directory, *arguments)
         if name in _PARTIAL_FUNCTIONS:
             return _PARTIAL_FUNCTIONS[name](*arguments)
         return _FUNCTIONS[name](*arguments) if is_known(arguments) else UNKNOWN
@@ -229,10 +229,10 @@ def _get_item(value: Any, key: Any) -> Any:
     return value[key] if isinstance(value, list) and type(key) is int else UNKNOWN
 
 
-def _make_absolute(folder: str, path: str) -> str:
+def _make_absolute(directory: str, path: str) -> str:
     """An unknown part may have slashes and `..`, so only the text after it is certain."""
     if is_known(path):
-        return posixpath.normpath(posixpath.join(folder, path))
+        return posixpath.normpath(posixpath.join(directory, path))
     end = path.rpartition(UNKNOWN)[2]
     return UNKNOWN + end.rpartition("./")[2].rpartition("//")[2]
 

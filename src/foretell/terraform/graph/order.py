@@ -103,7 +103,7 @@ class StackGraph:
         nodes = self.nodes.values()
         owners = [node for node in nodes if may_be_equal(node.interface.address, address)]
         exact = [node for node in owners if is_known(address) and node.interface.address == address]
-        # A stack that moves to another folder is removed and added, with the same state.
+        # A stack that moves to another directory is removed and added, with the same state.
         return [node for node in exact if not node.is_removed] or exact or owners
 
     def _find_links(self, node: StackNode) -> list[StackLink]:

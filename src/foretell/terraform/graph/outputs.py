@@ -36,7 +36,7 @@ class PlannedOutputs:
     unknown: frozenset[str] = frozenset()
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     problem: str = ""
-    folder: str = ""
+    directory: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,10 +19,10 @@ from foretell.terraform.graph.syntax import (
     list_children,
     parse_file,
 )
-from foretell.terraform.graph.units import DECLARED_PATH, get_parent_folder, render_heredoc
+from foretell.terraform.graph.units import DECLARED_PATH, get_parent_directory, render_heredoc
 from foretell.text.nested import find_strings
 
-_LEAVES_FOLDER: Final = r"\.\.|\bpath\.|file\w*+\s*+\("
+_LEAVES_DIRECTORY: Final = r"\.\.|\bpath\.|file\w*+\s*+\("
 _FILE_FUNCTION: Final = re.compile(r"(?:file\w*+|templatefile)\s*+\(")
 _WORD: Final = re.compile(rf"(?>{TREE})?+[\w.@+/*\0-]*+")
 _VARIABLE_PART: Final = re.compile(r"\$\{[^{}]*+\}|\{[^{}]*+\}|\[[^\[\]]*+\]|\*++/?|\?|%[sdv]")
@@ -31,26 +31,27 @@ _DESCRIPTIONS: Final = ("description", "error_message")
 
 @dataclass(slots=True)
 class ModulePaths:
-    """The paths that the module in `folder` names, if it's part of the root module `root`.
+    """The paths that the module in `directory` names, if it's part of the root module `root`.
 
     They start at the top of the repository, and may have unknown parts. `named` is what any text
     may mean. `read` is what functions such as `file` get, and `is_computed` says that one of those
     depends on a value that only Terraform knows.
     """
 
-    folder: str
+    directory: str
     root: str
     named: set[str] = field(default_factory=set)
     read: set[str] = field(default_factory=set)
     is_computed: bool = False
-    _may_name_path: re.Pattern[str] = re.compile(_LEAVES_FOLDER)
+    _may_name_path: re.Pattern[str] = re.compile(_LEAVES_DIRECTORY)
 
-    def search_code(self, files: Mapping[str, str], *, in_subfolders: bool) -> None:
+    def search_code(self, files: Mapping[str, str], *, in_subdirectories: bool) -> None:
         """Add the paths in configuration and variables files, given by name.
 
-        Paths that stay in the module's folder may be left out, unless `in_subfolders` is set.
+        Paths that stay in the module's directory may be left out, unless `in_subdirectories` is
+        set.
         """
-        pattern, bodies = _LEAVES_FOLDER + ("|/" if in_subfolders else ""), []
+        pattern, bodies = _LEAVES_DIRECTORY + ("|/" if in_subdirectories else ""), []
         for name, text in files.items():
             if "local" in text or re.search(pattern, text):
                 body = parse_file(convert_to_native(name, text, has_variables=".tfvars" in name))
@@ -69,7 +70,7 @@ class ModulePaths:
                 self._visit(scope, node)
 
     def search_text(self, text: str) -> None:
-        """Add the words of any text that lead to another folder, such as `../data/a.json`."""
+        """Add the words of any text that lead to another directory, such as `../data/a.json`."""
         lines = (line for line in text.splitlines() if "../" in line or TREE in line)
         for line in lines:
             for word in _WORD.findall(_VARIABLE_PART.sub(UNKNOWN, line)):
@@ -80,12 +81,12 @@ class ModulePaths:
         blocks = (block for body in bodies for block in body.blocks if block.type == "locals")
         definitions = list(list_attributes(blocks))
         counts = Counter(name for name, _ in definitions)  # an override file can repeat one
-        module, root = (f"{TREE}/{path}".rstrip("/") for path in (self.folder, self.root))
+        module, root = (f"{TREE}/{path}".rstrip("/") for path in (self.directory, self.root))
         return Evaluator(
             {"path": {"module": module, "root": root, "cwd": root}},
             root,
             {name: node for name, node in definitions if counts[name] == 1},
-            functions={"dirname": get_parent_folder},
+            functions={"dirname": get_parent_directory},
         )
 
     def _visit(self, scope: Evaluator, node: Node) -> None:
@@ -131,7 +132,7 @@ class ModulePaths:
         self.search_text(text)
 
     def _resolve(self, path: str) -> Iterator[str]:
-        """Yield what a path may mean: it's relative to the module, or to Terraform's folder."""
+        """Yield what a path may mean: it's relative to the module, or to Terraform's directory."""
         if path.startswith(TREE):
             yield path.removeprefix(TREE).lstrip("/")
             return
@@ -139,7 +140,9 @@ class ModulePaths:
             _, dots, end = path.partition("/..")
             path = f"..{end}" if dots else ""
         if path:
-            yield from (posixpath.join(folder, path) for folder in (self.folder, self.root))
+            yield from (
+                posixpath.join(directory, path) for directory in (self.directory, self.root)
+            )
 
 
 def _render(scope: Evaluator, template: Node) -> str:

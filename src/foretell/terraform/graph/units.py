@@ -62,22 +62,23 @@ class TextTree(Protocol):
     def read_text(self, path: str) -> str | None:
         """Return the text of a file, or None if it isn't one."""
 
-    def list_files(self, folder: str) -> Iterable[str]:
-        """Return the files below a folder, at any depth."""
+    def list_files(self, directory: str) -> Iterable[str]:
+        """Return the files below a directory, at any depth."""
 
 
 @dataclass(slots=True)
 class Unit:
-    """What the unit in `folder` may use. Where a value is unknown, all candidates are listed.
+    """What the unit in `directory` may use. Where a value is unknown, all candidates are listed.
 
-    `configs` are its Terragrunt files, `paths` the other files and folders that it reads, and
-    `markers` folders that only have to exist. `sources` are its local root modules, and `states`
-    its local states. `dependencies` has the outputs that it reads of each upstream's folder, or
-    None for all. With `has_secret_inputs`, an input that isn't among the `public_inputs` may be
-    decrypted, or come from a quiet command. If Foretell can't plan the unit, `problem` says why.
+    `configs` are its Terragrunt files, `paths` the other files and directories that it reads, and
+    `markers` directories that only have to exist. `sources` are its local root modules, and
+    `states` its local states. `dependencies` has the outputs that it reads of each upstream's
+    directory, or None for all. With `has_secret_inputs`, an input that isn't among the
+    `public_inputs` may be decrypted, or come from a quiet command. If Foretell can't plan the unit,
+    `problem` says why.
     """
 
-    folder: str
+    directory: str
     configs: set[str] = field(default_factory=set)
     includes: set[str] = field(default_factory=set)
     paths: set[str] = field(default_factory=set)
@@ -103,22 +104,22 @@ class Unit:
 
 
 def read_unit(
-    tree: TextTree, folder: str, environment: Mapping[str, str] | None = None
+    tree: TextTree, directory: str, environment: Mapping[str, str] | None = None
 ) -> Unit | None:
-    """Return the unit in a folder, or None if the folder has none of the UNIT_FILES.
+    """Return the unit in a directory, or None if the directory has none of the UNIT_FILES.
 
     `environment` has the variables whose values are known. Any other may have any value.
     """
-    names = [name for name in UNIT_FILES if tree.read_text(join(folder, name)) is not None]
+    names = [name for name in UNIT_FILES if tree.read_text(join(directory, name)) is not None]
     if not names:
         return None
-    reader = _UnitReader(tree, Unit(folder), environment or {})
-    file = join(folder, names[-1])
+    reader = _UnitReader(tree, Unit(directory), environment or {})
+    file = join(directory, names[-1])
     try:
         reader.read(file)
     except RecursionError:  # from a chain of locals or includes, or from a decoded file
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
-        return Unit(folder, configs={file}, paths={""}, problem=problem)
+        return Unit(directory, configs={file}, paths={""}, problem=problem)
     if names[-1] != UNIT_FILE:
         reader.unit.problem = f"Foretell doesn't plan {names[-1]}"
     return reader.unit
@@ -131,7 +132,7 @@ def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:
     return None if "" in outputs else outputs
 
 
-def get_parent_folder(path: str) -> str:
+def get_parent_directory(path: str) -> str:
     """Evaluate `dirname` for a path that may have unknown parts."""
     return posixpath.dirname(path) or ("." if is_known(path) else UNKNOWN)
 
@@ -147,10 +148,10 @@ def _list_dependency_uses(text: str) -> set[tuple[str, str]]:
 
 @dataclass(frozen=True, slots=True)
 class _Config:
-    """A file as Terragrunt evaluates it. `folder` is its `get_terragrunt_dir()`."""
+    """A file as Terragrunt evaluates it. `directory` is its `get_terragrunt_dir()`."""
 
     path: str
-    folder: str
+    directory: str
     body: HclBlock
     scope: Evaluator
 
@@ -170,8 +171,8 @@ class _UnitReader:
     matches: dict[str, list[str]] = field(default_factory=dict)
 
     def read(self, file: str) -> None:
-        main = self._load(file, self.unit.folder)
-        configs = [self.loaded[path, self.unit.folder] for path in sorted(self.unit.includes)]
+        main = self._load(file, self.unit.directory)
+        configs = [self.loaded[path, self.unit.directory] for path in sorted(self.unit.includes)]
         for config in filter(None, (*configs, main)):
             self._read_settings(config)
             self._read_terraform_block(config)
@@ -184,11 +185,11 @@ class _UnitReader:
         if file.endswith(UNSUPPORTED_FILES):
             self._read_templates(main)
 
-    def _load(self, path: str, folder: str, included_from: str | None = None) -> _Config | None:
+    def _load(self, path: str, directory: str, included_from: str | None = None) -> _Config | None:
         """Evaluate a file once, and record the files that its functions read."""
-        if (path, folder) in self.loaded or len(self.loaded) > _MAX_CONFIGS:
-            return self.loaded.get((path, folder))
-        self.loaded[path, folder] = None  # ends a cycle
+        if (path, directory) in self.loaded or len(self.loaded) > _MAX_CONFIGS:
+            return self.loaded.get((path, directory))
+        self.loaded[path, directory] = None  # ends a cycle
         self.unit.configs.add(path)
         if (text := self.tree.read_text(path)) is None:
             return None
@@ -198,44 +199,46 @@ class _UnitReader:
         blocks = [block for block in body.blocks if block.type == "locals"]
         local_nodes = {name: node for block in blocks for name, node in block.attributes.items()}
         parents = {} if included_from is None else {"": posixpath.dirname(path)}
-        names: dict[str, Any] = {"include": {}, "values": self._read_values(folder)}
-        functions = self._make_functions(posixpath.dirname(path), folder, parents)
-        scope = Evaluator(names, _make_absolute(folder), local_nodes, functions=functions)
-        config = self.loaded[path, folder] = _Config(path, folder, body, scope)
+        names: dict[str, Any] = {"include": {}, "values": self._read_values(directory)}
+        functions = self._make_functions(posixpath.dirname(path), directory, parents)
+        scope = Evaluator(names, _make_absolute(directory), local_nodes, functions=functions)
+        config = self.loaded[path, directory] = _Config(path, directory, body, scope)
         for block in config.select("include"):
             label = "".join(block.labels)
-            for file in self._find_files(folder, config.list_texts(block.attributes.get("path"))):
-                self.unit.includes |= {file} if folder == self.unit.folder else set()
+            for file in self._find_files(
+                directory, config.list_texts(block.attributes.get("path"))
+            ):
+                self.unit.includes |= {file} if directory == self.unit.directory else set()
                 parents[label] = posixpath.dirname(file)
-                exposed = _expose(self._load(file, folder, path))
+                exposed = _expose(self._load(file, directory, path))
                 names["include"] |= {label: exposed} if label else exposed
         self._read_calls(config, text)
         self._read_variables(config, text)
-        if path == join(self.unit.folder, UNIT_FILE) and names["values"] == UNKNOWN:
+        if path == join(self.unit.directory, UNIT_FILE) and names["values"] == UNKNOWN:
             nodes = _list_nodes(text, "variable_expr") if "values." in text else ()
             self.unit.is_template = "values" in map(get_text, nodes)
         return config
 
-    def _read_values(self, folder: str) -> Any:
-        body = _parse(self.tree.read_text(join(folder, _VALUES_FILE)) or "!")
+    def _read_values(self, directory: str) -> Any:
+        body = _parse(self.tree.read_text(join(directory, _VALUES_FILE)) or "!")
         if body is None:
             return UNKNOWN
         return {name: Evaluator().evaluate(node) for name, node in body.attributes.items()}
 
     def _make_functions(
-        self, file_folder: str, folder: str, parents: Mapping[str, str]
+        self, file_directory: str, directory: str, parents: Mapping[str, str]
     ) -> dict[str, Callable[..., Any]]:
-        """Return the functions for a file. `parents` gets the folders of its includes, by label."""
+        """Return the functions for a file. `parents` gets its includes' directories, by label."""
 
         def get_parent(label: str = "") -> str:
-            return _make_absolute(parents.get(label, next(iter(parents.values()), folder)))
+            return _make_absolute(parents.get(label, next(iter(parents.values()), directory)))
 
-        here = _make_absolute(folder)
+        here = _make_absolute(directory)
         return {
             "get_env": lambda name, *_: self.environment.get(name) or UNKNOWN,
             "get_repo_root": lambda: TREE,
             "get_terragrunt_dir": lambda: here,
-            "get_original_terragrunt_dir": lambda: _make_absolute(self.unit.folder),
+            "get_original_terragrunt_dir": lambda: _make_absolute(self.unit.directory),
             "get_parent_terragrunt_dir": get_parent,
             "get_path_from_repo_root": lambda: posixpath.relpath(here, TREE),
             "get_path_to_repo_root": lambda: posixpath.relpath(TREE, here),
@@ -243,23 +246,25 @@ class _UnitReader:
             "path_relative_from_include": lambda *label: posixpath.relpath(
                 get_parent(*label), here
             ),
-            "find_in_parent_folders": partial(self._find_in_parents, folder),
-            "read_terragrunt_config": partial(self._read_config, folder),
-            "file": partial(self._read_file, file_folder),
-            "dirname": get_parent_folder,
+            "find_in_parent_folders": partial(self._find_in_parents, directory),
+            "read_terragrunt_config": partial(self._read_config, directory),
+            "file": partial(self._read_file, file_directory),
+            "dirname": get_parent_directory,
             "basename": lambda path: UNKNOWN if path == TREE else posixpath.basename(path),
             "jsondecode": lambda text: json.loads(text) if is_known(text) else UNKNOWN,
             "yamldecode": _decode_yaml,
         }
 
-    def _find_in_parents(self, folder: str, name: str = UNIT_FILE, fallback: str = UNKNOWN) -> str:
+    def _find_in_parents(
+        self, directory: str, name: str = UNIT_FILE, fallback: str = UNKNOWN
+    ) -> str:
         if not is_known(name):
-            found = {up: set(self._find_files(up, [name])) for up in list_parents(folder)}
+            found = {up: set(self._find_files(up, [name])) for up in list_parents(directory)}
             self.unit.paths.update(*found.values())
             parents = [parent for parent, paths in found.items() if paths]
             start = parents[0] if len(parents) == 1 else UNKNOWN
             return _make_absolute(join(start, name))
-        for path in (join(parent, name) for parent in list_parents(folder)):
+        for path in (join(parent, name) for parent in list_parents(directory)):
             if self.tree.read_text(path) is not None:
                 self.unit.paths.add(path)
                 return _make_absolute(path)
@@ -268,26 +273,26 @@ class _UnitReader:
                 return _make_absolute(path)
         return fallback
 
-    def _read_config(self, folder: str, name: str, default: Any = UNKNOWN) -> Any:
+    def _read_config(self, directory: str, name: str, default: Any = UNKNOWN) -> Any:
         paths = [
             join(path, UNIT_FILE) if any(self.tree.list_files(path)) else path
-            for path in self._find_files(folder, [name])
+            for path in self._find_files(directory, [name])
         ]
         configs = [self._load(path, posixpath.dirname(path)) for path in paths]
         if not (is_known(name) and paths):
             return UNKNOWN
         return default if self.tree.read_text(paths[0]) is None else _expose(configs[0])
 
-    def _read_file(self, folder: str, name: str) -> str:
-        (path,) = self._find_files(folder, [name] if is_known(name) else [])
+    def _read_file(self, directory: str, name: str) -> str:
+        (path,) = self._find_files(directory, [name] if is_known(name) else [])
         self.unit.paths.add(path)
         text = self.tree.read_text(path)
         return UNKNOWN if text is None else text
 
-    def _find_files(self, folder: str, names: Iterable[str]) -> Iterator[str]:
+    def _find_files(self, directory: str, names: Iterable[str]) -> Iterator[str]:
         """Yield the paths that names lead to. One with unknown parts leads to each match."""
         for name in names:
-            pattern = posixpath.normpath(posixpath.join(_make_absolute(folder), name))
+            pattern = posixpath.normpath(posixpath.join(_make_absolute(directory), name))
             if name.startswith(UNKNOWN):
                 pattern = f"{TREE}/{UNKNOWN}{name.rpartition('./')[2].lstrip(UNKNOWN + '/')}"
             if not f"{pattern}/".startswith(f"{TREE}/"):
@@ -309,7 +314,7 @@ class _UnitReader:
 
     def _read_calls(self, config: _Config, text: str) -> None:
         """Record what functions read, also in branches and loops that can't be evaluated."""
-        folders = {config.folder, posixpath.dirname(config.path)}
+        directories = {config.directory, posixpath.dirname(config.path)}
         names = DECLARED_PATH.findall(text)
         for call in _list_nodes(text, "function_call"):
             function, groups = get_text(list_children(call)[0]), list_children(call)[1:]
@@ -328,7 +333,9 @@ class _UnitReader:
                 for name in config.list_texts(arguments[0]):
                     config.scope.functions[function](name)
         patterns = [re.sub(r"[*?\[{].*", UNKNOWN, name) for name in names]
-        self.unit.paths.update(path for top in folders for path in self._find_files(top, patterns))
+        self.unit.paths.update(
+            path for top in directories for path in self._find_files(top, patterns)
+        )
 
     def _read_variables(self, config: _Config, text: str) -> None:
         for call in _list_nodes(text, "function_call"):
@@ -380,8 +387,8 @@ class _UnitReader:
             if sources := config.list_texts(block.attributes.get("source")):
                 local = [source for source in sources if not _REMOTE_SOURCE.match(source)]
                 unit.has_remote_source = local != sources or not is_known(sources)
-                folders = (source.partition("?")[0] for source in local)
-                unit.sources = set(self._find_files(unit.folder, folders))
+                directories = (source.partition("?")[0] for source in local)
+                unit.sources = set(self._find_files(unit.directory, directories))
             for hook in (hook for hook in block.blocks if hook.type in HOOKS):
                 commands = config.scope.evaluate(hook.attributes.get("commands"), [])
                 names = set(find_strings(commands))
@@ -401,12 +408,12 @@ class _UnitReader:
                 name if name.endswith(UNIT_FILE) else f"{name}/{UNIT_FILE}"
                 for name in config.list_texts(node)
             ]
-            for folder in map(posixpath.dirname, self._find_files(config.folder, names)):
-                known = self.unit.dependencies.get(folder, frozenset())
-                if folder != self.unit.folder:
+            for directory in map(posixpath.dirname, self._find_files(config.directory, names)):
+                known = self.unit.dependencies.get(directory, frozenset())
+                if directory != self.unit.directory:
                     is_any = outputs is None or known is None
                     merged = frozenset((*(outputs or ()), *(known or ())))
-                    self.unit.dependencies[folder] = None if is_any else merged
+                    self.unit.dependencies[directory] = None if is_any else merged
 
     def _read_named_paths(self, config: _Config) -> None:
         """Record the paths in inputs, hooks, arguments and generated files."""
@@ -421,13 +428,13 @@ class _UnitReader:
         }
         states = {name for name in names if name.endswith(".tfstate")}
         unit.states.update(self._find_files("", (name for name in states if name.startswith(TREE))))
-        for folder in (unit.folder, *unit.sources):
-            unit.paths.update(self._find_files(folder, names - states))
+        for directory in (unit.directory, *unit.sources):
+            unit.paths.update(self._find_files(directory, names - states))
 
     def _read_templates(self, config: _Config | None) -> None:
         """Record what the units of a stack file may read, so that a change to it is reported."""
         unit = self.unit
-        for parent in list_parents(unit.folder):
+        for parent in list_parents(unit.directory):
             files = self._find_files(parent, [f"./{UNKNOWN}.hcl"])
             unit.paths.update(file for file in files if posixpath.dirname(file) == parent)
         blocks = config.select("unit", "stack") if config else []
@@ -435,13 +442,13 @@ class _UnitReader:
             assert config, "it has blocks"
             sources = config.list_texts(block.attributes.get("source"))
             local = (source for source in sources if not _REMOTE_SOURCE.match(source))
-            for folder in set(self._find_files(config.folder, local)) - unit.includes:
-                unit.includes.add(folder)
-                for file in (join(folder, name) for name in UNIT_FILES):
-                    if template := self._load(file, folder):
+            for directory in set(self._find_files(config.directory, local)) - unit.includes:
+                unit.includes.add(directory)
+                for file in (join(directory, name) for name in UNIT_FILES):
+                    if template := self._load(file, directory):
                         known, unit.sources = unit.sources, set()
                         self._read_terraform_block(template)
-                        unit.sources |= known | {folder}
+                        unit.sources |= known | {directory}
                         self._read_templates(template)
 
 

@@ -78,7 +78,7 @@ _SERVER_NOTE: Final = (
 
 
 class TerraformAgent(Agent):
-    """Compare the configuration with the state. The agent writes only to its own folders."""
+    """Compare the configuration with the state. The agent writes only to its own directories."""
 
     type = "terraform"
     timeout = timedelta(minutes=30)
@@ -111,11 +111,11 @@ class TerraformAgent(Agent):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Run the whole plan. Never returns Pending, because no other worker could resume it."""
         settings = self._tools.settings
-        folders = settings.get(TerraformSettings)
-        if settings.in_pipeline and folders.save_terraform:
-            return await self._save(context, self._open_transfer(folders.save_terraform))
-        if settings.in_pipeline and folders.load_terraform:
-            return await self._load(context, self._open_transfer(folders.load_terraform))
+        directories = settings.get(TerraformSettings)
+        if settings.in_pipeline and directories.save_terraform:
+            return await self._save(context, self._open_transfer(directories.save_terraform))
+        if settings.in_pipeline and directories.load_terraform:
+            return await self._load(context, self._open_transfer(directories.load_terraform))
         return await self._plan_and_report(context)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
@@ -130,13 +130,13 @@ class TerraformAgent(Agent):
                 await schedule.close()
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
-        """Stop the plan if it runs on this machine. If its worker died, remove its folder."""
+        """Stop the plan if it runs on this machine. If its worker died, remove its directory."""
         await self._plans.stop(context.invocation_id)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Remove the folders that abandoned plans left on this machine, and unused providers."""
+        """Remove directories that abandoned plans left on this machine, and unused providers."""
         removed = await asyncio.to_thread(self._plans.sweep, older_than, live)
         await asyncio.to_thread(self._providers.prune, _PROVIDER_RETENTION.total_seconds())
         return Leftovers(removed)
@@ -298,7 +298,7 @@ class TerraformAgent(Agent):
         with mask_errors(prepared.config_secrets):
             return await self.runner.check_out(context, prepared)
 
-    def _open_transfer(self, folder: Path) -> "PlanTransfer":
+    def _open_transfer(self, directory: Path) -> "PlanTransfer":
         from foretell.terraform.local.transfer import PlanTransfer  # slow to import
 
         secret = self._tools.settings.get(TerraformSettings).transfer_key
@@ -308,7 +308,7 @@ class TerraformAgent(Agent):
                 f"FORETELL_TRANSFER_KEY is missing, or shorter than {MIN_KEY_BYTES} bytes. Create "
                 "one with `openssl rand -hex 32`, and set it in both jobs"
             )
-        return PlanTransfer(folder.absolute(), key)
+        return PlanTransfer(directory.absolute(), key)
 
     async def _require_isolation(self, config: TerraformConfig) -> None:
         """Warn if Terraform can read Foretell's secrets. In a job that comments, raise instead."""

@@ -28,12 +28,12 @@ from foretell.terraform.graph.outputs import PlannedOutputs, list_read_outputs
 from foretell.terraform.graph.states import REMOTE_STATE, format_override
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import (
-    list_module_folders,
+    list_module_directories,
     read_backend,
     read_lineage,
     read_previous_outputs,
 )
-from foretell.terraform.local.running_plans import FOLDER_VARIABLE, WorkingDirectory
+from foretell.terraform.local.running_plans import DIRECTORY_VARIABLE, WorkingDirectory
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
@@ -72,15 +72,17 @@ def locate_planned_state(outputs: PlannedOutputs) -> str:
     return f"{DATA_DIR}/{digest('planned', outputs.state).replace(':', '-')}.tfstate"
 
 
-def write_planned_states(folder: WorkingDirectory, upstreams: Sequence[PlannedOutputs]) -> None:
+def write_planned_states(directory: WorkingDirectory, upstreams: Sequence[PlannedOutputs]) -> None:
     """Make each `terraform_remote_state` of the upstreams read their planned outputs."""
     files = {outputs.address: locate_planned_state(outputs) for outputs in upstreams}
     if len(files) < len(set(upstreams)):
         raise AgentRejected("two stacks that this one reads share a state: check their backends")
     for outputs in upstreams:
-        (folder.module / locate_planned_state(outputs)).write_text(outputs.state, encoding="utf-8")
-    tree = (folder.root / "tree").resolve()
-    for module in list_module_folders(folder.module, folder.data_dir, folder.root):
+        (directory.module / locate_planned_state(outputs)).write_text(
+            outputs.state, encoding="utf-8"
+        )
+    tree = (directory.root / "tree").resolve()
+    for module in list_module_directories(directory.module, directory.data_dir, directory.root):
         if blocks := parse_module(read_module_files(tree, str(module))).select(
             "data", REMOTE_STATE
         ):
@@ -100,8 +102,8 @@ class PlanEnvironment:
     """How the commands of a plan run.
 
     `variables` are those that the config's `env` passes to Terraform. `timeout` limits all commands
-    together. `mask` masks secrets in messages. `confine` returns the confinement for its folders,
-    and is None if this machine has no isolation.
+    together. `mask` masks secrets in messages. `confine` returns the confinement for its
+    directories, and is None if this machine has no isolation.
     """
 
     cli: TerraformCli
@@ -114,39 +116,41 @@ class PlanEnvironment:
 
 
 class PlanCommands:
-    """Run the commands of one plan in its folder, without locking or writing the state.
+    """Run the commands of one plan in its directory, without locking or writing the state.
 
     Each command raises AgentRejected or AgentUnavailable with Terraform's error.
     """
 
     def __init__(
         self,
-        folder: WorkingDirectory,
+        directory: WorkingDirectory,
         environment: PlanEnvironment,
         variable_options: Sequence[str],
     ) -> None:
         self._variable_options = variable_options
-        self.cli, self.folder = environment.cli, folder
+        self.cli, self.directory = environment.cli, directory
         self._mask, self._secret_names = environment.mask, environment.secret_names
         variables = {
-            "HOME": str(folder.home),  # the config's `env` can replace these two
+            "HOME": str(directory.home),  # the config's `env` can replace these two
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
             **environment.variables,
-            "TMPDIR": str(folder.tmp),
-            FOLDER_VARIABLE: str(folder.root.parent),
+            "TMPDIR": str(directory.tmp),
+            DIRECTORY_VARIABLE: str(directory.root.parent),
             # Relative, because it's part of `path.module`, which must be the same in each plan.
             "TF_DATA_DIR": DATA_DIR,
         }
         limits = make_read_only_limits(environment.timeout)
-        confinement = environment.confine(folder.root, folder.tmp) if environment.confine else None
+        confinement = (
+            environment.confine(directory.root, directory.tmp) if environment.confine else None
+        )
         executable = self.cli.path
-        if unit := folder.unit:
+        if unit := directory.unit:
             executable, variables = unit.executable, unit.adapt_environment(variables)
             confinement = confinement and unit.adapt_confinement(confinement)
         limits = replace(limits, confinement=confinement)
         early = variable_options if self.cli.evaluates_variables_early else ()
         self._terraform = Terraform(
-            (str(executable),), folder.module, variables, limits, early_variables=early
+            (str(executable),), directory.module, variables, limits, early_variables=early
         )
 
     async def init(self, backend: Mapping[str, Any], providers: Path | None) -> None:
@@ -156,16 +160,16 @@ class PlanCommands:
         it plans remotely.
         """
         # Always set a cache. Otherwise, all plans would write to the one in the user's CLI config.
-        cache = providers or self.folder.plugin_cache
+        cache = providers or self.directory.plugin_cache
         environment = {**self._terraform.environment, "TF_PLUGIN_CACHE_DIR": str(cache)}
         terraform = replace(self._terraform, environment=environment)
-        unit, backend_files = self.folder.unit, self._write_backend_config(backend)
+        unit, backend_files = self.directory.unit, self._write_backend_config(backend)
         try:
             if unit:
                 await unit.evaluate(terraform)
             await terraform.init(backend_files, "-reconfigure")
         except CommandFailed as failure:
-            if any(map(_REMOTE_BLOCK.search, self.folder.read_configuration())):
+            if any(map(_REMOTE_BLOCK.search, self.directory.read_configuration())):
                 raise AgentRejected(_REMOTE_PLAN_ERROR) from failure
             raise self._explain(failure) from failure
         if unit:
@@ -176,17 +180,17 @@ class PlanCommands:
         self, config: Mapping[str, Any], workspace: str | None
     ) -> StateBackend | None:
         """Return the backend, or None if `init` can't set it up. Downloads nothing."""
-        options = "-get=false", f"-plugin-dir={self.folder.plugin_cache}"
+        options = "-get=false", f"-plugin-dir={self.directory.plugin_cache}"
         try:
             await self._terraform.init(self._write_backend_config(config), *options)
         except CommandFailed:  # modules and providers are missing, but the backend comes first
-            texts = self.folder.read_configuration()
-            may_have_backend = bool(self.folder.unit) or any(map(_BACKEND_BLOCK.search, texts))
+            texts = self.directory.read_configuration()
+            may_have_backend = bool(self.directory.unit) or any(map(_BACKEND_BLOCK.search, texts))
         else:
             may_have_backend = False
-        backend = read_backend(self.folder.data_dir, workspace)
-        if self.folder.unit:
-            backend = self.folder.unit.locate_backend(backend)
+        backend = read_backend(self.directory.data_dir, workspace)
+        if self.directory.unit:
+            backend = self.directory.unit.locate_backend(backend)
         return None if may_have_backend and not backend.type else backend
 
     async def select_workspace(self, workspace: str) -> None:
@@ -199,10 +203,10 @@ class PlanCommands:
             await self._use_empty_state(workspace)
 
     async def _use_empty_state(self, workspace: str) -> None:
-        folder, states = self.folder, f"{DATA_DIR}/workspaces"
+        directory, states = self.directory, f"{DATA_DIR}/workspaces"
         backend = f'terraform {{\n  backend "local" {{\n    workspace_dir = "{states}"\n  }}\n}}\n'
-        _write_override(folder.module, folder.root, backend)
-        (folder.module / states / workspace).mkdir(parents=True, exist_ok=True)
+        _write_override(directory.module, directory.root, backend)
+        (directory.module / states / workspace).mkdir(parents=True, exist_ok=True)
         try:
             await self._terraform.init((), "-reconfigure", "-get=false")
             await self._terraform.select_workspace(workspace)
@@ -212,7 +216,7 @@ class PlanCommands:
     async def plan(self, installation: StackSetup, *, destroy: bool = False) -> StackRun:
         """Run `plan` and `show`. A failed plan is an error even if it wrote a plan file."""
         options = [*self._variable_options, "-destroy"] if destroy else self._variable_options
-        file = self.folder.plan_file
+        file = self.directory.plan_file
         try:
             exit_code = await self._terraform.plan(file, *options)
             document = await self._terraform.show(file)
@@ -227,7 +231,7 @@ class PlanCommands:
         """Return the files for `-backend-config`. In an argument, `ps` would show the values."""
         if not config:
             return []
-        file = self.folder.root / "backendConfig"
+        file = self.directory.root / "backendConfig"
         file.write_text(format_backend_config(config), encoding="utf-8")
         return [str(file)]
 
@@ -236,7 +240,7 @@ class PlanCommands:
 
         Also raise it if `backendConfig` is set, but the configuration has no backend block.
         """
-        backend = read_backend(self.folder.data_dir, None).type
+        backend = read_backend(self.directory.data_dir, None).type
         if has_backend_config and not backend:
             raise AgentRejected(
                 "backendConfig is set, but the configuration has no backend block: add "
@@ -247,7 +251,7 @@ class PlanCommands:
 
     def _explain(self, failure: CommandFailed) -> AgentError:
         """Return the error of a failed command, without secrets and temporary paths."""
-        folder, unit = self.folder, self.folder.unit
+        directory, unit = self.directory, self.directory.unit
         command = f"{'terragrunt' if unit else self.cli.name} {failure.subcommand}"
         if isinstance(failure.__cause__, TimedOut):
             seconds = self._terraform.limits.timeout.total_seconds()
@@ -263,7 +267,7 @@ class PlanCommands:
         secrets = collect_secrets(*plans, rules=rules)
         # A failed function quotes its argument, and any output of another state may be sensitive.
         secrets.collect([item.value for plan in plans for item in list_read_outputs(plan)], True)
-        paths = [folder.tmp, folder.module, folder.root / "tree", folder.root]
+        paths = [directory.tmp, directory.module, directory.root / "tree", directory.root]
         return make_error(
             command,
             failure.output,

@@ -98,7 +98,7 @@ class RepositoryConfig(BaseModel):
     url: Argument
     """A git repository, or `.` for this one. It may end in `?ref=REVISION`."""
     path: OneLine = "."
-    """The folder of the root module."""
+    """The directory of the root module."""
     token: Token | None = Field(default=None, repr=False)
     """A secret reference to a token for a private repository."""
 
@@ -128,7 +128,7 @@ class TerraformConfig(BaseModel):
     ] = {}
     """Values for `-var`, which aren't secrets: a map, or a list such as `[size=3]`."""
     depends_on: list[OneLine] = []
-    """The folders of upstream stacks that Foretell can't find, relative to `repository.path`."""
+    """The paths of upstream stacks that Foretell can't find, relative to `repository.path`."""
     env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []
     """The environment variables that Terraform gets, such as credentials: names, or entries."""
     plan_key: PlanKey | None = Field(default=None, repr=False)

@@ -88,8 +88,8 @@ def _find_read_variables(stack: Stack, names: Collection[str]) -> list[str]:
 def _list_open_inputs(stack: Stack) -> set[str]:
     """Return the input variables that no file or option sets. Those win over the environment."""
     declared = set(stack.unit.inputs) if stack.unit else set()
-    for folder in {stack.module, *(stack.unit.sources if stack.unit else ())}:
-        declared.update(parse_module(stack.read_folder(folder)).select("variable"))
+    for directory in {stack.module, *(stack.unit.sources if stack.unit else ())}:
+        declared.update(parse_module(stack.read_directory(directory)).select("variable"))
     assigned = set(stack.inputs)
     for path in stack.files:
         is_loaded = stack.loads_automatically(path) and posixpath.dirname(path) == stack.module
@@ -102,7 +102,7 @@ def _find_missing_keys(stack: Stack, keys: Collection[str]) -> Iterator[str]:
     """Ask about what an inventory that lists its deployments leaves open."""
     if "workspace" not in keys:
         modules = {posixpath.dirname(x) for x in stack.files if x.endswith(CONFIGURATION_SUFFIXES)}
-        if any(find_workspace_use(stack.read_folder(folder)) for folder in modules):
+        if any(find_workspace_use(stack.read_directory(directory)) for directory in modules):
             yield "the code uses `terraform.workspace`. Which is it? Set `workspace`"
     own = (path for path in stack.files if stack.module in list_parents(path))
     unused = [x for x in own if x.endswith(VAR_FILE_SUFFIXES) and not stack.loads_automatically(x)]
@@ -111,7 +111,7 @@ def _find_missing_keys(stack: Stack, keys: Collection[str]) -> Iterator[str]:
 
 
 def _is_input(stack: Stack, path: str) -> bool:
-    """Return whether Terraform would read a file, or a file in a folder, that the stack lacks."""
+    """Return whether Terraform would read a file at or below a path that the stack lacks."""
     if path in stack.files or is_generated(posixpath.basename(path)):
         return False
     is_own = posixpath.dirname(path) == stack.module

@@ -25,32 +25,32 @@ from foretell.terraform.local.running_plans import WorkingDirectory
 
 
 class ProviderCache:
-    """Downloaded providers below `folder`, in a folder for each lock file.
+    """Downloaded providers below `directory`, in a directory for each lock file.
 
     A provider of several lock files is stored once, with hard links.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self._download_locks: dict[str, asyncio.Lock] = {}
         self._uncacheable_lock_digests: set[str] = set()
 
     @asynccontextmanager
     async def use_cache(
-        self, cli: TerraformCli, folder: WorkingDirectory
+        self, cli: TerraformCli, directory: WorkingDirectory
     ) -> AsyncIterator[Path | None]:
-        """Yield the folder with the cached providers, or None if `init` has to download them.
+        """Yield the directory with the cached providers, or None if `init` has to download them.
 
         If several plans need the same providers, one downloads them and the others wait. Run
         `init` inside the block: on exit, the downloaded providers are added to the cache.
         """
-        lock_file = folder.module / LOCK_FILE
+        lock_file = directory.module / LOCK_FILE
         lock_text = await asyncio.to_thread(_read_text_or_empty, lock_file)
         if not lock_text:  # without a lock file, the providers' versions aren't pinned
             yield None
             return
         key = digest("terraform-providers", cli.name, cli.version, lock_text)
-        cache_entry = self.folder / key.replace(":", "-")
+        cache_entry = self.directory / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
             is_cached = await asyncio.to_thread(_touch_if_exists, cache_entry)
             if not is_cached and key not in self._uncacheable_lock_digests:
@@ -58,7 +58,7 @@ class ProviderCache:
                 # If `init` rewrote the lock file, the providers don't match the cache key.
                 if await asyncio.to_thread(_read_text_or_empty, lock_file) == lock_text:
                     is_cached = await asyncio.to_thread(
-                        _cache_providers, folder, cache_entry, lock_text
+                        _cache_providers, directory, cache_entry, lock_text
                     )
                 if not is_cached:
                     self._uncacheable_lock_digests.add(key)
@@ -69,7 +69,7 @@ class ProviderCache:
         """Remove cache entries unused for `older_than_s` seconds, and return their number."""
         now = time.time()
         expired = [
-            path for path in self.folder.glob("*") if now - path.stat().st_mtime > older_than_s
+            path for path in self.directory.glob("*") if now - path.stat().st_mtime > older_than_s
         ]
         for path in expired:
             tree.remove_read_only(path)
@@ -91,9 +91,9 @@ def _touch_if_exists(cache_entry: Path) -> bool:
     return True
 
 
-def _cache_providers(folder: WorkingDirectory, cache_entry: Path, lock_text: str) -> bool:
+def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: str) -> bool:
     """Copy the plan's providers to `cache_entry`. Return False if they aren't the locked ones."""
-    providers = folder.data_dir / "providers"
+    providers = directory.data_dir / "providers"
     packages = list(filter(Path.is_dir, providers.glob("*/*/*/*/*")))  # …/TYPE/VERSION/PLATFORM
     with make_staging_dir(cache_entry.parent) as staging_dir:
         content = staging_dir / "providers"

@@ -1,4 +1,4 @@
-"""Give each plan its own folder, limit parallel plans, and stop canceled ones."""
+"""Give each plan its own directory, limit parallel plans, and stop canceled ones."""
 
 import asyncio
 import fcntl
@@ -25,8 +25,8 @@ MEMORY_PER_PLAN_BYTES: Final = 1024**3
 _PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
 _MEMINFO: Final = Path("/proc/meminfo")
 _CGROUP: Final = Path("/sys/fs/cgroup")
-FOLDER_VARIABLE: Final = "FORETELL_PLAN_FOLDER"
-"""Marks the processes of a plan. Its value is the plan's folder."""
+DIRECTORY_VARIABLE: Final = "FORETELL_PLAN_DIRECTORY"
+"""Marks the processes of a plan. Its value is the plan's directory."""
 _STOP_FILE: Final = "stop"
 T = TypeVar("T")
 STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
@@ -95,7 +95,7 @@ def _read_container_free_bytes() -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class WorkingDirectory:
-    """The folder of one plan, deleted afterward. It contains secrets in clear text.
+    """The directory of one plan, deleted afterward. It contains secrets in clear text.
 
     `module` is the root module. It is writable, because `init` writes its lock file there. `tmp` is
     `TMPDIR`, where providers create their sockets. Terraform can write to `root`, so the files that
@@ -114,7 +114,7 @@ class WorkingDirectory:
 
     @property
     def home(self) -> Path:
-        """An empty home folder, so that Terraform can't find the local user's credentials."""
+        """An empty home directory, so that Terraform can't find the local user's credentials."""
         return self.root / "home"
 
     @property
@@ -142,16 +142,16 @@ class WorkingDirectory:
 def create_working_directory(
     base_dir: Path, name: str, stack: Stack, unit_tools: UnitTools | None = None
 ) -> Iterator[WorkingDirectory]:
-    """Create the folder of one plan below `base_dir` with a copy of `stack`. Delete it at the end.
+    """Create a plan's directory below `base_dir` with a copy of `stack`. Delete it at the end.
 
-    This process holds a file lock in the folder, so that other processes can tell that the folder
-    is in use. A Terragrunt unit needs `unit_tools`.
+    This process holds a file lock in the directory, so that other processes can tell that the
+    directory is in use. A Terragrunt unit needs `unit_tools`.
     """
     with make_staging_dir(base_dir, prefix=f"{name}-") as parent, make_tool_tmp_dir() as tmp:
         root = parent.resolve() / "work"
         directory = WorkingDirectory(root, stack.copy_to(root / "tree"), tmp)
-        for folder in (directory.data_dir, directory.home, directory.plugin_cache):
-            folder.mkdir()
+        for path in (directory.data_dir, directory.home, directory.plugin_cache):
+            path.mkdir()
         if stack.unit and unit_tools:
             unit = prepare_unit(stack, root, tmp, unit_tools)
             directory = WorkingDirectory(root, unit.module, tmp, unit)
@@ -159,10 +159,10 @@ def create_working_directory(
 
 
 def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
-    """Remove a plan's folder if the process that owns it is dead, and kill its leftover children.
+    """Remove a plan's directory if its process is dead, and kill its leftover children.
 
     If that process is alive and `request_stop` is set, ask it to stop the plan. Return whether the
-    folder was removed.
+    directory was removed.
     """
     try:
         with open(root / OWNER_LOCK_FILE, "w") as lock_file:
@@ -173,15 +173,15 @@ def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
-    process_tree.kill_by_env_var(FOLDER_VARIABLE, str(root.resolve()))
-    process_tree.remove_folder(root)
+    process_tree.kill_by_env_var(DIRECTORY_VARIABLE, str(root.resolve()))
+    process_tree.remove_directory(root)
     return not root.exists()
 
 
-def list_plan_folders(
+def list_plan_directories(
     base_dir: Path, older_than_s: float, now_s: float
 ) -> Iterator[tuple[str, Path]]:
-    """Yield (URL-quoted invocation id, path) of each plan folder older than `older_than_s`."""
+    """Yield (URL-quoted invocation id, path) of each plan directory older than `older_than_s`."""
     for root in base_dir.glob("*-*") if base_dir.is_dir() else ():
         try:
             is_old = now_s - root.stat().st_mtime >= older_than_s
@@ -192,7 +192,7 @@ def list_plan_folders(
 
 
 class RunningPlans:
-    """Tracks this process's plans, and cleans up the plan folders of any process in `base_dir`."""
+    """Tracks this process's plans, and cleans up plan directories of any process in `base_dir`."""
 
     def __init__(self, base_dir: Path) -> None:
         self._base_dir = base_dir
@@ -216,14 +216,14 @@ class RunningPlans:
                 self._tasks.pop(invocation_id, None)
 
     async def stop(self, invocation_id: InvocationId) -> None:
-        """Stop the invocation's plans on this machine, and remove the folders of dead processes.
+        """Stop the invocation's plans on this machine, and remove dead processes' directories.
 
         Waits for the plans of this process to end. Other processes get a stop request, which they
         poll for once a second.
         """
         await self._cancel_tasks(invocation_id)
-        for folder in self._base_dir.glob(f"{_quote_id(invocation_id)}-*"):
-            await asyncio.to_thread(remove_if_orphaned, folder)
+        for directory in self._base_dir.glob(f"{_quote_id(invocation_id)}-*"):
+            await asyncio.to_thread(remove_if_orphaned, directory)
 
     async def _cancel_tasks(self, invocation_id: InvocationId) -> None:
         if tasks := set(self._tasks.get(invocation_id, ())):
@@ -232,23 +232,23 @@ class RunningPlans:
             await asyncio.wait(tasks)
 
     def sweep(self, older_than: timedelta, running_ids: frozenset[InvocationId]) -> int:
-        """Stop old plans that aren't in `running_ids`, and remove the folders of dead processes.
+        """Stop old plans that aren't in `running_ids`, and remove dead processes' directories.
 
-        Return the number of removed folders.
+        Return the number of removed directories.
         """
         running_names = {_quote_id(invocation_id) for invocation_id in running_ids}
         min_age, now = older_than.total_seconds(), time.time()
-        expired_names = {name for name, _ in list_plan_folders(self._base_dir, min_age, now)}
+        expired_names = {name for name, _ in list_plan_directories(self._base_dir, min_age, now)}
         removed = 0
-        for name, path in list_plan_folders(self._base_dir, 0, now):
+        for name, path in list_plan_directories(self._base_dir, 0, now):
             request_stop = name in expired_names and name not in running_names
-            # A folder without the lock file is still being created.
+            # A directory without the lock file is still being created.
             if request_stop or (path / OWNER_LOCK_FILE).exists():
                 removed += remove_if_orphaned(path, request_stop=request_stop)
         return removed
 
     @asynccontextmanager
-    async def create_folder(
+    async def create_directory(
         self, invocation_id: InvocationId, stack: Stack, unit_tools: UnitTools | None = None
     ) -> AsyncIterator[WorkingDirectory]:
         """Create a working directory, and stop its plan if another process requests a stop."""
@@ -257,25 +257,27 @@ class RunningPlans:
         creation = asyncio.ensure_future(asyncio.to_thread(context_manager.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:
-            folder = await asyncio.shield(creation)
-            watcher = asyncio.create_task(self._watch_for_stop(folder, invocation_id))
-            yield folder
+            directory = await asyncio.shield(creation)
+            watcher = asyncio.create_task(self._watch_for_stop(directory, invocation_id))
+            yield directory
         finally:
             if watcher is not None:
                 watcher.cancel()
-            await asyncio.shield(_delete_folder(context_manager, creation))
+            await asyncio.shield(_delete_directory(context_manager, creation))
 
-    async def _watch_for_stop(self, folder: WorkingDirectory, invocation_id: InvocationId) -> None:
-        while not folder.is_stop_requested():
+    async def _watch_for_stop(
+        self, directory: WorkingDirectory, invocation_id: InvocationId
+    ) -> None:
+        while not directory.is_stop_requested():
             await asyncio.sleep(STOP_POLL_INTERVAL.total_seconds())
         await self._cancel_tasks(invocation_id)
 
 
-async def _delete_folder(
+async def _delete_directory(
     context_manager: AbstractContextManager[WorkingDirectory],
     creation: "asyncio.Future[WorkingDirectory]",
 ) -> None:
-    """Delete the folder, even if the task was canceled while creating it."""
+    """Delete the directory, even if the task was canceled while creating it."""
     await asyncio.wait([creation])
     if creation.exception() is None:
         await asyncio.to_thread(context_manager.__exit__, None, None, None)

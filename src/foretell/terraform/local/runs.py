@@ -36,7 +36,7 @@ from foretell.terraform.graph.configuration import (
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
-from foretell.terraform.isolation import can_isolate, confine_plan, list_git_folders
+from foretell.terraform.isolation import can_isolate, confine_plan, list_git_directories
 from foretell.terraform.local.commands import PlanCommands, PlanEnvironment, write_planned_states
 from foretell.terraform.local.config import TerraformConfig
 from foretell.terraform.local.providers import ProviderCache
@@ -145,25 +145,31 @@ class StackRunner:
         upstreams: Sequence[PlannedOutputs],
     ) -> StackRun:
         unit_tools = environment.unit_tools
-        async with self.plans.create_folder(context.invocation_id, stack, unit_tools) as folder:
+        async with self.plans.create_directory(
+            context.invocation_id, stack, unit_tools
+        ) as directory:
             terraform, unit = (
-                PlanCommands(folder, environment, config.variable_options),
-                folder.unit,
+                PlanCommands(directory, environment, config.variable_options),
+                directory.unit,
             )
             if unit:
                 unit.use_planned_outputs(upstreams)
-            async with self.providers.use_cache(environment.cli, folder) as providers:
+            async with self.providers.use_cache(environment.cli, directory) as providers:
                 await terraform.init(stack.backend_config, providers)
             installation = await self.tools.isolation.run(
-                read_installation, folder.module, folder.data_dir, config.workspace, folder.root
+                read_installation,
+                directory.module,
+                directory.data_dir,
+                config.workspace,
+                directory.root,
             )
             if unit:
                 installation = await asyncio.to_thread(unit.complete_setup, installation)
-            await asyncio.to_thread(_copy_state, stack, installation.backend, folder)
+            await asyncio.to_thread(_copy_state, stack, installation.backend, directory)
             if config.workspace is not None:
                 await terraform.select_workspace(config.workspace)
             if upstreams:
-                await self.tools.isolation.run(write_planned_states, folder, upstreams)
+                await self.tools.isolation.run(write_planned_states, directory, upstreams)
             run = await terraform.plan(installation, destroy=not context.proposed)
             run = replace(run, notes=tuple(_check_version(stack, run.document, environment.cli)))
             if unit:
@@ -213,12 +219,14 @@ class StackRunner:
         if base_stack.unit and not stack.unit:
             environment = await self.make_environment(context, head, base_stack)
         unit_tools = environment.unit_tools
-        async with self.plans.create_folder(
+        async with self.plans.create_directory(
             context.invocation_id, base_stack, unit_tools
-        ) as folder:
-            terraform = PlanCommands(folder, environment, config.variable_options)
+        ) as directory:
+            terraform = PlanCommands(directory, environment, config.variable_options)
             base_backend = await terraform.find_backend(base_stack.backend_config, config.workspace)
-            secrets = base.secrets | (folder.unit.read_secrets() if folder.unit else frozenset())
+            secrets = base.secrets | (
+                directory.unit.read_secrets() if directory.unit else frozenset()
+            )
         if is_same:
             return comparison, secrets
         return replace(comparison, backend=base_backend, is_unreadable=not base_backend), secrets
@@ -239,14 +247,16 @@ class StackRunner:
         settings, names = self.tools.settings, get_name_patterns(context.compare)
         confine: Callable[[Path, Path], Confinement] | None = None
         if await self.can_isolate():
-            # A writable home folder has files that this user's other tools run.
+            # A writable home directory has files that this user's other tools run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.checkout
-            private += list_git_folders(Path.cwd(), *([Path(source.repository)] if source else ()))
+            private += list_git_directories(
+                Path.cwd(), *([Path(source.repository)] if source else ())
+            )
             needed = (
                 cli.path,
-                self.providers.folder,
+                self.providers.directory,
                 *([unit_tools.terragrunt.path] if unit_tools else ()),
             )
             confine = partial(confine_plan, environment=named, private=private, needed=needed)
@@ -280,7 +290,7 @@ class StackRunner:
 
 
 def _check_version(stack: Stack, document: bytes, cli: TerraformCli) -> Iterator[str]:
-    """Compare a version file with the plan. A version manager chooses the version by folder."""
+    """Compare a version file with the plan. A version manager chooses the version by directory."""
     used = _PLAN_VERSION.search(document)
     for path in find_version_files(stack.tree, stack.module):
         wanted = _EXACT_VERSION.match((stack.tree / path).read_bytes())
@@ -297,17 +307,17 @@ def find_checkout(context: DispatchContext, url: str) -> Path:
         return Path(posixpath.basename(url.partition("?")[0].rstrip("/")).removesuffix(".git"))
     # The source of uncommitted files is a copy.
     commits = [source for source in context.revisions or () if source.revision]
-    folder = Path(commits[0].repository) if commits else Path.cwd()
+    directory = Path(commits[0].repository) if commits else Path.cwd()
     try:
-        return find_work_tree(folder.resolve())
+        return find_work_tree(directory.resolve())
     except InvalidRequest:
-        return Path(folder.name)
+        return Path(directory.name)
 
 
 def _digest_encryption(stack: Stack) -> str:
     """Return a digest of the settings for the state's encryption, or "" if there are none."""
     inputs = StackInputs(stack.module, var_files=stack.var_files, variables=stack.inputs)
-    settings = list_encryption_settings(inputs, stack.read_folder)
+    settings = list_encryption_settings(inputs, stack.read_directory)
     key_files = [
         content
         for path, content in stack.files.items()
@@ -318,13 +328,17 @@ def _digest_encryption(stack: Stack) -> str:
 
 def _list_read_units(stack: Stack) -> set[str]:
     dependencies = stack.unit.dependencies if stack.unit else {}
-    return {folder for folder, outputs in dependencies.items() if outputs != frozenset()}
+    return {directory for directory, outputs in dependencies.items() if outputs != frozenset()}
 
 
 def _list_unguarded(base: Stack, head: Stack) -> frozenset[str]:
     def list_addresses(stack: Stack) -> set[str]:
-        folders = {stack.module, *(stack.unit.sources if stack.unit else ())}
-        return {item for folder in folders for item in list_guarded(folder, stack.read_folder)}
+        directories = {stack.module, *(stack.unit.sources if stack.unit else ())}
+        return {
+            item
+            for directory in directories
+            for item in list_guarded(directory, stack.read_directory)
+        }
 
     guarded = list_addresses(base)
     return frozenset(guarded and guarded - list_addresses(head))
@@ -335,7 +349,7 @@ def _has_same_backend(base: Stack, head: Stack, has_same_variables: bool) -> boo
         old, new = (stack.unit.remote_state if stack.unit else {} for stack in (base, head))
         return base.files == head.files or bool(old and old == new and is_known(old))
     return (base.files == head.files and has_same_variables) or have_same_backend(
-        base.read_folder(base.module), head.read_folder(head.module)
+        base.read_directory(base.module), head.read_directory(head.module)
     )
 
 
@@ -346,11 +360,11 @@ def _find_state(stack: Stack, backend: StateBackend) -> Path | None:
     return file if file and file.is_file() else None
 
 
-def _copy_state(stack: Stack, backend: StateBackend, folder: WorkingDirectory) -> None:
+def _copy_state(stack: Stack, backend: StateBackend, directory: WorkingDirectory) -> None:
     """Copy a state from the repository. Earlier, `init` would move it to any other backend."""
     if file := _find_state(stack, backend):
         name = posixpath.join(stack.module, backend.relative_state_path)
-        copy = safe_join(folder.root / "tree", name)
+        copy = safe_join(directory.root / "tree", name)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, copy)
 

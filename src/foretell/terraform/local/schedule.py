@@ -152,7 +152,7 @@ class StackSchedule:
         rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
         upstreams = (graph.nodes[link.upstream] for link in graph.list_all_links(name))
         sensitive = {output for node in upstreams for output in node.interface.sensitive}
-        arguments = run, stack.folder or "", rules, sensitive, name in self._upstreams
+        arguments = run, stack.directory or "", rules, sensitive, name in self._upstreams
         return await self._tools.isolation.run(_inspect_run, *arguments)
 
     async def _assess(self, name: str) -> UpstreamEffect:
@@ -192,13 +192,13 @@ class StackSchedule:
         self, name: str, effect: UpstreamEffect, addresses: Sequence[str]
     ) -> Iterator[str]:
         """Compare the states that the plan has read with those that it was expected to read."""
-        graph, folder = self._graph, self.stacks.stacks[name].folder or ""
+        graph, directory = self._graph, self.stacks.stacks[name].directory or ""
         linked = {link.upstream: link for link in graph.list_all_links(name)}
         unit = self.stacks.stacks[name].unit
         for upstream, outputs in effect.changed.items():
             config = {"path": locate_planned_state(outputs)}
-            is_read = make_address("local", config, None, folder) in addresses
-            is_read |= unit is not None and outputs.folder in unit.dependencies
+            is_read = make_address("local", config, None, directory) in addresses
+            is_read |= unit is not None and outputs.directory in unit.dependencies
             if linked[upstream].is_certain and not is_read:
                 yield f"this plan lacks the new outputs of {upstream}: apply that stack first"
         for other in graph.nodes.keys() - linked.keys() - {name}:
@@ -225,4 +225,4 @@ def _inspect_run(
     secrets = find_read_secrets(plan, sensitive, run.previous_outputs)
     rules = replace(rules, secrets=rules.secrets | secrets)
     outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
-    return _RunFacts(replace(outputs, folder=module), list_read_states(plan, module), secrets)
+    return _RunFacts(replace(outputs, directory=module), list_read_states(plan, module), secrets)

@@ -23,7 +23,7 @@ class TerraformSettings(BaseModel):
     apply_concurrency: PositiveInt = 4
     """How many independent stacks `foretell apply` applies at once."""
     save_terraform: Path | None = None
-    """In a CI job: only run Terraform, and save its plans in this folder."""
+    """In a CI job: only run Terraform, and save its plans in this directory."""
     load_terraform: Path | None = None
     """In a CI job: don't run Terraform, but read the plans that another job saved."""
     transfer_key: SecretStr | None = None

@@ -88,7 +88,7 @@ class PreparedSide:
         return Secrets(values=self.secrets).mask_text(text)
 
     def format_apply_command(self) -> str:
-        """Return `foretell apply` with the stack's folder and inputs, but no key and no hash."""
+        """Return `foretell apply` with the stack's directory and inputs, but no key and no hash."""
         config = self.config
         words = ["foretell", "apply", config.repository.path]
         if config.bin:

@@ -53,7 +53,7 @@ _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
 
 @dataclass(frozen=True, slots=True)
 class TargetStack:
-    """The stack of one invocation. `folder` is its root module, or None if that can't be read.
+    """The stack of one invocation. `directory` is its root module, or None if that can't be read.
 
     `changed_files` are those of its files that differ between the revisions, or None if that's
     unknown. With an `error`, it can't be planned. A stack that isn't `is_target` is planned by
@@ -61,7 +61,7 @@ class TargetStack:
     """
 
     context: DispatchContext
-    folder: str | None = None
+    directory: str | None = None
     interface: StackInterface = field(default_factory=StackInterface)
     depends_on: tuple[str, ...] = ()
     is_changed: bool = True
@@ -98,9 +98,9 @@ class RepositoryStacks:
             if new.is_target and not new.is_removed:
                 if addresses[0] == addresses[1] and is_known(addresses[0]):
                     return {other: True}
-                # A state in the repository can move with its folder.
+                # A state in the repository can move with its directory.
                 may_be_same = may_be_equal(*addresses) or all(TREE in item for item in addresses)
-                is_unclear = new.problems and new.folder == old.folder
+                is_unclear = new.problems and new.directory == old.directory
                 if is_unclear or (may_be_same and new.context.current is None):
                     heirs[other] = False
         return heirs
@@ -201,7 +201,7 @@ def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:
         owner = next((x for x in owners if _identify(x) != _identify(stack)), None)
         problems = stack.problems
         if owner:
-            name = f"{owner.folder or '.'} in {owner.context.side.environment['name']}"
+            name = f"{owner.directory or '.'} in {owner.context.side.environment['name']}"
             problems += (
                 f"this stack would have the same state as {name}. Give it another backend key or "
                 "workspace",
@@ -219,7 +219,12 @@ def _list_shadowed(stacks: Mapping[str, TargetStack]) -> Iterator[str]:
     """Yield the second plans of targets, with the base's config (ADR 30). They aren't applied."""
     seen = set()
     for name, stack in stacks.items():
-        key = (*_identify(stack), stack.context.agent.name, stack.folder, stack.interface.address)
+        key = (
+            *_identify(stack),
+            stack.context.agent.name,
+            stack.directory,
+            stack.interface.address,
+        )
         if key in seen:
             yield name
         seen.add(key)
@@ -228,11 +233,11 @@ def _list_shadowed(stacks: Mapping[str, TargetStack]) -> Iterator[str]:
 def _reads_other_stacks(targets: Sequence[TargetStack]) -> bool:
     """Return whether a target may depend on a stack that isn't a target."""
     addresses = {stack.interface.address for stack in targets if is_known(stack.interface.address)}
-    folders = {stack.folder for stack in targets}
+    directories = {stack.directory for stack in targets}
     return any(
         not addresses.issuperset(read.address for read in stack.interface.reads)
-        or not folders.issuperset(_list_declared_folders(stack))
-        or not folders.issuperset(stack.unit.dependencies if stack.unit else ())
+        or not directories.issuperset(_list_declared_directories(stack))
+        or not directories.issuperset(stack.unit.dependencies if stack.unit else ())
         for stack in targets
     )
 
@@ -246,40 +251,42 @@ async def _read_other_stacks(
         return []
     checkouts, run = CheckoutProvider(tools.settings), tools.isolation.run
     trees = [await checkouts.check_out(checkout) for checkout in context.revisions]
-    folders = await run(_find_root_modules, trees) - {stack.folder for stack in targets}
+    directories = await run(_find_root_modules, trees) - {stack.directory for stack in targets}
     addresses = {read.address for stack in targets for read in stack.interface.reads}
     read = partial(run, _read_other_stack, context, trees, addresses)
-    return await asyncio.gather(*map(read, sorted(folders)))
+    return await asyncio.gather(*map(read, sorted(directories)))
 
 
 def _find_root_modules(trees: Sequence[Path]) -> set[str]:
-    """Return the folders that have a backend, a state or a Terragrunt unit."""
-    folders = set()
+    """Return the directories that have a backend, a state or a Terragrunt unit."""
+    directories = set()
     for tree in trees:
         paths = list(map(posixpath.split, list_entries(tree, "")))
-        folders |= {folder for folder, name in paths if name in _ROOT_FILES}
-        modules = {folder for folder, name in paths if name.endswith(CONFIGURATION_SUFFIXES)}
-        for folder in modules - folders:
-            if any(map(_HAS_BACKEND.search, read_module_files(tree, folder).values())):
-                folders.add(folder)
-    return {folder for folder in folders if not any(map(is_generated, folder.split("/")))}
+        directories |= {directory for directory, name in paths if name in _ROOT_FILES}
+        modules = {directory for directory, name in paths if name.endswith(CONFIGURATION_SUFFIXES)}
+        for directory in modules - directories:
+            if any(map(_HAS_BACKEND.search, read_module_files(tree, directory).values())):
+                directories.add(directory)
+    return {
+        directory for directory in directories if not any(map(is_generated, directory.split("/")))
+    }
 
 
 def _read_other_stack(
-    context: DispatchContext, trees: Sequence[Path], addresses: Collection[str], folder: str
+    context: DispatchContext, trees: Sequence[Path], addresses: Collection[str], directory: str
 ) -> TargetStack:
     """Without a config, its workspace is unknown, unless `addresses` has its default one."""
     sides = []
     for tree in trees:
         with suppress(AgentRejected):
-            sides.append(read_stack(tree, folder or ".", is_standalone=True))
-    interfaces = [_read_interface(stack, StackInputs(folder)) for stack in sides]
+            sides.append(read_stack(tree, directory or ".", is_standalone=True))
+    interfaces = [_read_interface(stack, StackInputs(directory)) for stack in sides]
     interface = interfaces[-1] if sides else StackInterface(outputs=frozenset())
     if sides and interface.address not in addresses:
-        interface = _read_interface(sides[-1], StackInputs(folder, workspace=UNKNOWN))
+        interface = _read_interface(sides[-1], StackInputs(directory, workspace=UNKNOWN))
     return TargetStack(
         context,
-        folder,
+        directory,
         _add_outputs(interface, interfaces[0]) if sides else interface,
         is_changed=len(sides) < len(trees) or sides[0].files != sides[-1].files,
         unit=sides[-1].unit if sides else None,
@@ -330,18 +337,18 @@ async def _prepare_with_available_secrets(
 def _read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
     unit = stack.unit
     if unit is None:
-        return read_interface(inputs, stack.read_folder)
+        return read_interface(inputs, stack.read_directory)
     reads: list[StateRead] = []
-    for folder in sorted({unit.folder, *unit.sources}):
+    for directory in sorted({unit.directory, *unit.sources}):
         # An input that can't be evaluated may replace any default.
-        names = parse_module(stack.read_folder(folder)).select("variable")
+        names = parse_module(stack.read_directory(directory)).select("variable")
         values = {name: convert_to_text(unit.inputs.get(name)) for name in names}
-        module = replace(inputs, module=folder, variables={**values, **inputs.variables})
-        reads += read_interface(module, stack.read_folder).reads
+        module = replace(inputs, module=directory, variables={**values, **inputs.variables})
+        reads += read_interface(module, stack.read_directory).reads
     backend, config = (unit.remote_state.get(key, UNKNOWN) for key in ("backend", "config"))
     config = {**config, **inputs.backend_config} if isinstance(config, dict) else UNKNOWN
     return StackInterface(
-        make_address(backend, config, inputs.workspace, unit.folder),
+        make_address(backend, config, inputs.workspace, unit.directory),
         tuple(reads),
         backend_settings=repr((backend, config, inputs.workspace)),
     )
@@ -383,43 +390,45 @@ def _has_suffix(suffixes: tuple[str, ...], path: str) -> bool:
 
 
 def _make_names(stacks: Sequence[TargetStack]) -> Iterator[str]:
-    """Name each stack after its folder. Add its environment if it shares the folder."""
-    folders, used = Counter(stack.folder for stack in stacks), Counter[str]()
+    """Name each stack after its directory. Add its environment if it shares the directory."""
+    directories, used = Counter(stack.directory for stack in stacks), Counter[str]()
     for stack in stacks:
         side = stack.context.side
-        name = stack.folder or str(side.resource["name"])
-        if folders[stack.folder] > 1:
+        name = stack.directory or str(side.resource["name"])
+        if directories[stack.directory] > 1:
             name += f" ({side.environment['name']})"
         used[name] += 1
         yield name if used[name] == 1 else f"{name} #{used[name]}"
 
 
-def _list_declared_folders(stack: TargetStack) -> list[str]:
-    return [posixpath.normpath(f"/{stack.folder}/{path}").lstrip("/") for path in stack.depends_on]
+def _list_declared_directories(stack: TargetStack) -> list[str]:
+    return [
+        posixpath.normpath(f"/{stack.directory}/{path}").lstrip("/") for path in stack.depends_on
+    ]
 
 
 def _link_dependencies(
     stack: TargetStack, stacks: Mapping[str, TargetStack]
 ) -> Iterator[StackLink]:
     """Yield the links of `dependsOn`, and of a unit's dependencies."""
-    for folder in _list_declared_folders(stack):
-        names = _select_upstreams(stack, folder, stacks)
+    for directory in _list_declared_directories(stack):
+        names = _select_upstreams(stack, directory, stacks)
         if not names:
             raise AgentRejected(
-                f"dependsOn: the folder {folder or '.'} has no stack. "
+                f"dependsOn: the directory {directory or '.'} has no stack. "
                 "Use the path of a stack, relative to repository.path"
             )
         yield from map(StackLink, names)
-    for folder, outputs in stack.unit.dependencies.items() if stack.unit else ():
-        for name in _select_upstreams(stack, folder, stacks):
+    for directory, outputs in stack.unit.dependencies.items() if stack.unit else ():
+        for name in _select_upstreams(stack, directory, stacks):
             yield StackLink(name, outputs)
 
 
 def _select_upstreams(
-    stack: TargetStack, folder: str, stacks: Mapping[str, TargetStack]
+    stack: TargetStack, directory: str, stacks: Mapping[str, TargetStack]
 ) -> list[str]:
-    """Return the stacks in a folder. If some are in the environment of `stack`, only those."""
+    """Return the stacks in a directory. If some are in the environment of `stack`, only those."""
     environment = stack.context.side.environment["name"]
-    names = [name for name in stacks if stacks[name].folder == folder]
+    names = [name for name in stacks if stacks[name].directory == directory]
     same = [name for name in names if stacks[name].context.side.environment["name"] == environment]
     return same or names

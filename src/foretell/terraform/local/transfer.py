@@ -35,9 +35,9 @@ class _SavedRun:
 
 @dataclass(frozen=True, slots=True)
 class PlanTransfer:
-    """A folder with one file for each target. `key` has at least 32 bytes."""
+    """A directory with one file for each target. `key` has at least 32 bytes."""
 
-    folder: Path
+    directory: Path
     key: bytes = field(repr=False)
 
     def save(self, context: DispatchContext, stack: Stack, outcome: StackOutcome) -> None:
@@ -82,4 +82,4 @@ class PlanTransfer:
             side and asdict(replace(side, version=Version(""), checkout=None))
             for side in (context.current, context.proposed)
         ]
-        return self.folder / digest("plan", context.agent.name, sides).replace(":", "-")
+        return self.directory / digest("plan", context.agent.name, sides).replace(":", "-")

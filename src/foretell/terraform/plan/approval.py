@@ -51,8 +51,8 @@ class StateBackend:
             return ""
         path = str(self.settings.get("path", "terraform.tfstate"))
         if self.workspace != DEFAULT_WORKSPACE:
-            folder = self.settings.get("workspace_dir", "terraform.tfstate.d")
-            path = f"{folder}/{self.workspace}/terraform.tfstate"
+            directory = self.settings.get("workspace_dir", "terraform.tfstate.d")
+            path = f"{directory}/{self.workspace}/terraform.tfstate"
         return "" if path.startswith("/") else path
 
 

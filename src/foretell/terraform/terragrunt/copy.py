@@ -25,7 +25,7 @@ from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.stack import DATA_DIR, Stack, digest_folder
+from foretell.terraform.stack import DATA_DIR, Stack, digest_directory
 from foretell.terraform.terragrunt import wrapper
 from foretell.terraform.terragrunt.rewrite import rewrite_config
 from foretell.text.nested import find_strings, get_map
@@ -87,7 +87,7 @@ class UnitCopy:
 
     @property
     def module(self) -> Path:
-        """The unit's folder. After `init`, the root module that Terragrunt has put together."""
+        """The unit's directory. After `init`, the root module that Terragrunt has put together."""
         return self.home / wrapper.MODULE_LINK
 
     def adapt_environment(self, variables: Mapping[str, str]) -> dict[str, str]:
@@ -106,7 +106,7 @@ class UnitCopy:
             return confinement
 
         def omit_covered(paths: Sequence[Path]) -> tuple[Path, ...]:
-            """The copy's own folders stay in view."""
+            """The copy's own directories stay in view."""
             below = (path for path in paths if path.is_relative_to(self.root))
             covered = {path for path in below if (self.tree / path.relative_to(self.root)).is_dir()}
             return tuple(path for path in paths if path not in covered)
@@ -114,7 +114,7 @@ class UnitCopy:
         return replace(
             confinement,
             read_only=omit_covered(confinement.read_only),
-            # As a mount point, the copy can't be exchanged for another folder.
+            # As a mount point, the copy can't be exchanged for another directory.
             writable=(*omit_covered(confinement.writable), self.tree),
             visible=omit_covered(confinement.visible),
             replaced=(*confinement.replaced, (self.root, self.tree)),
@@ -122,13 +122,13 @@ class UnitCopy:
 
     def use_planned_outputs(self, upstreams: Sequence[PlannedOutputs]) -> None:
         """Make each `dependency` on these upstreams read their planned outputs."""
-        for planned in (item for item in upstreams if item.folder in self.unit.dependencies):
-            file = self.home / wrapper.OUTPUTS_FOLDER / wrapper.name_outputs(planned.folder)
+        for planned in (item for item in upstreams if item.directory in self.unit.dependencies):
+            file = self.home / wrapper.OUTPUTS_DIRECTORY / wrapper.name_outputs(planned.directory)
             # Not parsed, because a float would round a number.
             outputs = planned.state.partition('"outputs":')[2].strip().removesuffix("}")
             file.write_text(outputs, encoding="utf-8")
-            path = posixpath.join(planned.folder, UNIT_FILE)
-            config = safe_join(self.tree, planned.folder) / UNIT_FILE
+            path = posixpath.join(planned.directory, UNIT_FILE)
+            config = safe_join(self.tree, planned.directory) / UNIT_FILE
             if path not in self.unit.configs | self.unit.paths and config.exists():
                 config.unlink()  # other units may link to the same file
                 config.write_text(_PLANNED_UPSTREAM)
@@ -144,7 +144,7 @@ class UnitCopy:
 
     def read_secrets(self) -> frozenset[str]:
         """Return the secrets that Terragrunt passes on as plain values, as far as it has run."""
-        files = (self.home / wrapper.OUTPUTS_FOLDER).glob("*")
+        files = (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*")
         outputs = [get_map(read, name) for read in map(_read_json, files) for name in read]
         secrets = set(
             find_strings([item.get("value") for item in outputs if item.get("sensitive")])
@@ -161,23 +161,23 @@ class UnitCopy:
         path = Path(os.path.normpath(str(backend.settings.get("path", ""))))
         if backend.type != LOCAL_BACKEND or not path.is_relative_to(self.root):
             return backend
-        relative = os.path.relpath(path, self.root / self.unit.folder)
+        relative = os.path.relpath(path, self.root / self.unit.directory)
         return replace(backend, settings={**backend.settings, "path": relative})
 
     def check_module(self) -> None:
         """Raise AgentRejected unless `init` has run in the copy."""
         if not (self.module / DATA_DIR).resolve().is_relative_to(self.tree):
             raise AgentRejected("Terragrunt ran Terraform outside of the unit's copy")
-        if wrapper.CACHE_FOLDER not in self.module.resolve().parts:
+        if wrapper.CACHE_DIRECTORY not in self.module.resolve().parts:
             raise AgentRejected("Terragrunt didn't run `init`: check the unit's `exclude` block")
 
     def complete_setup(self, setup: StackSetup) -> StackSetup:
         """Add what Terragrunt has set up. Raises AgentRejected for a state that would be lost."""
         unit, backend = self.unit, self.locate_backend(setup.backend)
-        state = posixpath.normpath(posixpath.join(unit.folder, backend.relative_state_path))
+        state = posixpath.normpath(posixpath.join(unit.directory, backend.relative_state_path))
         if backend.type and setup.backend.relative_state_path:
             raise AgentRejected(
-                f"the local state is in {wrapper.CACHE_FOLDER}, which is temporary: use an "
+                f"the local state is in {wrapper.CACHE_DIRECTORY}, which is temporary: use an "
                 "absolute path, such as ${get_terragrunt_dir()}/terraform.tfstate"
             )
         if backend.type and backend.relative_state_path and state not in unit.states:
@@ -197,10 +197,12 @@ class UnitCopy:
     def _digest_source(self) -> str:
         """Return a digest of the download, whose `ref` may be a branch."""
         module = self.module.resolve()
-        download = Path(*module.parts[: module.parts.index(wrapper.CACHE_FOLDER) + 3])
+        download = Path(*module.parts[: module.parts.index(wrapper.CACHE_DIRECTORY) + 3])
         # Generated files often name a role, which differs between a plan and an apply.
         skipped = {DATA_DIR, LOCK_FILE, *map(posixpath.basename, self.unit.generated_files)}
-        files = digest_folder(download, lambda name: name in skipped or name.startswith(".terragr"))
+        files = digest_directory(
+            download, lambda name: name in skipped or name.startswith(".terragr")
+        )
         return digest("module1", {p: v for p, v in files.items() if not p.endswith(".hcl")})
 
     def check_paths(self, document: bytes) -> None:
@@ -227,8 +229,8 @@ def prepare_unit(stack: Stack, work: Path, tmp: Path, unit_tools: UnitTools) -> 
         raise AgentRejected(unit.problem, reason=UNSUPPORTED)
     # State keys often have `basename(get_repo_root())`.
     home, tree = work.resolve() / "terragrunt", work.resolve() / "copy" / (checkout.name or "tree")
-    for folder in (home / wrapper.OUTPUTS_FOLDER, tree.parent):
-        folder.mkdir(parents=True)
+    for directory in (home / wrapper.OUTPUTS_DIRECTORY, tree.parent):
+        directory.mkdir(parents=True)
     (work / "tree").rename(tree)
     (work / "tree").symlink_to(tree)
     for name in ("objects", "refs"):  # `get_repo_root()` asks git
@@ -271,13 +273,13 @@ def _install_wrapper(copy: UnitCopy, tmp: Path, unit_tools: UnitTools) -> None:
     for script in (copy.executable, copy.home / "terraform"):
         script.write_text(f"#!{python} -IS\n{Path(wrapper.__file__).read_text('utf-8')}", "utf-8")
         script.chmod(0o700)
-    copy.module.symlink_to(copy.tree / copy.unit.folder)
+    copy.module.symlink_to(copy.tree / copy.unit.directory)
     config = {
         "terragrunt": str(unit_tools.terragrunt.path),
         "terraform": str(unit_tools.terraform),
         "root": str(copy.root),
         "copy": str(copy.tree),
-        "unit": copy.unit.folder,
+        "unit": copy.unit.directory,
         "has_apply_hooks": bool(copy.unit.apply_hooks),
     }
     (copy.home / wrapper.CONFIG_FILE).write_text(json.dumps(config))

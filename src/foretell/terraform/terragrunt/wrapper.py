@@ -3,8 +3,8 @@
 As `unit`, it takes Terraform's arguments from Foretell. It passes `init`, `plan` and `apply` to
 Terragrunt, and runs other commands as Terragrunt last ran Terraform.
 
-As `terraform`, it's what Terragrunt runs. It records the folder and the variables, and answers for
-an upstream whose outputs are known.
+As `terraform`, it's what Terragrunt runs. It records the directory and the variables, and answers
+for an upstream whose outputs are known.
 
 Both read `unit.json` next to them. To start fast, the script imports little.
 """
@@ -17,9 +17,9 @@ from hashlib import sha256
 
 CONFIG_FILE = "unit.json"
 MODULE_LINK = "module"
-"""Points to the unit's folder, and after `init` to the folder in which Terraform runs."""
-OUTPUTS_FOLDER = "outputs"
-CACHE_FOLDER = ".terragrunt-cache"
+"""Points to the unit's directory, and after `init` to the directory in which Terraform runs."""
+OUTPUTS_DIRECTORY = "outputs"
+CACHE_DIRECTORY = ".terragrunt-cache"
 _LAST_CALL = "last-call.json"
 _STATE = "terraform.tfstate"
 _ONLY_RECORD = "FORETELL_ONLY_RECORD"
@@ -30,9 +30,9 @@ def name_outputs(unit: str) -> str:
     return sha256(os.fsencode(unit)).hexdigest()
 
 
-def _locate_var_file(argument: str, folder: str) -> str:
+def _locate_var_file(argument: str, directory: str) -> str:
     option, _, path = argument.partition("=")
-    return f"{option}={os.path.join(folder, path)}" if option == "-var-file" else argument
+    return f"{option}={os.path.join(directory, path)}" if option == "-var-file" else argument
 
 
 class _Wrapper:
@@ -43,10 +43,10 @@ class _Wrapper:
 
     def run_as_unit(self, command: str, *arguments: str) -> None:
         terraform, terragrunt = self._config["terraform"], self._config["terragrunt"]
-        folder = os.path.join(self._config["root"], self._config["unit"])
-        os.chdir(folder)
-        os.environ["PWD"] = folder
-        arguments = tuple(_locate_var_file(argument, folder) for argument in arguments)
+        directory = os.path.join(self._config["root"], self._config["unit"])
+        os.chdir(directory)
+        os.environ["PWD"] = directory
+        arguments = tuple(_locate_var_file(argument, directory) for argument in arguments)
         if command == "render":
             os.execv(terragrunt, [terragrunt, command, *arguments])
         if command == "version":
@@ -67,33 +67,33 @@ class _Wrapper:
 
     def _repeat_last_call(self, arguments: list[str] | None) -> None:
         with open(os.path.join(self._home, _LAST_CALL)) as file:
-            folder, last_arguments, environment = json.load(file)
-        os.chdir(folder)
+            directory, last_arguments, environment = json.load(file)
+        os.chdir(directory)
         terraform = self._config["terraform"]
         os.execve(terraform, [terraform, *(arguments or last_arguments)], environment)
 
     def run_as_terraform(self, *arguments: str) -> None:
-        terraform, folder = self._config["terraform"], os.getcwd()
-        relative = os.path.relpath(folder, self._config["root"])
-        unit = f"/{relative}/".partition(f"/{CACHE_FOLDER}/")[0].strip("/")
-        outputs = os.path.join(self._home, OUTPUTS_FOLDER, name_outputs(unit))
+        terraform, directory = self._config["terraform"], os.getcwd()
+        relative = os.path.relpath(directory, self._config["root"])
+        unit = f"/{relative}/".partition(f"/{CACHE_DIRECTORY}/")[0].strip("/")
+        outputs = os.path.join(self._home, OUTPUTS_DIRECTORY, name_outputs(unit))
         if arguments[0] in ("-version", "--version"):
             self._run_once(os.path.join(self._home, "version"), arguments)
         elif unit != self._config["unit"] and arguments[0] == "output":
             self._run_once(outputs, arguments)
         elif (unit != self._config["unit"] and os.path.exists(outputs)) or (
-            unit == self._config["unit"] and self._record(folder, relative, arguments)
+            unit == self._config["unit"] and self._record(directory, relative, arguments)
         ):
             return
         os.execv(terraform, [terraform, *arguments])
 
-    def _record(self, folder: str, relative: str, arguments: tuple[str, ...]) -> bool:
+    def _record(self, directory: str, relative: str, arguments: tuple[str, ...]) -> bool:
         """Save a call for the unit itself. Return whether that's all there is to do."""
         is_all = bool(os.environ.pop(_ONLY_RECORD, ""))
         with open(os.path.join(self._home, _LAST_CALL), "w") as file:
-            json.dump([folder, arguments, dict(os.environ)], file)
-        if arguments[0] == "init" and CACHE_FOLDER in relative and os.path.lexists(_STATE):
-            os.remove(_STATE)  # a copy from the unit's folder, which `init` would migrate
+            json.dump([directory, arguments, dict(os.environ)], file)
+        if arguments[0] == "init" and CACHE_DIRECTORY in relative and os.path.lexists(_STATE):
+            os.remove(_STATE)  # a copy from the unit's directory, which `init` would migrate
         link = os.path.join(self._home, MODULE_LINK)
         os.remove(link)
         os.symlink(os.path.join(self._config["copy"], relative), link)

@@ -530,8 +530,8 @@ async def test_an_unchanged_application_needs_no_temporary_one(
     assert get_manifest(outcome).has_changes is False
 
 
-async def test_applications_of_one_folder_may_render_differently(harness: ArgoCdHarness) -> None:
-    """The folder may have a file for one name: `.argocd-source-<name>.yaml`."""
+async def test_applications_of_one_directory_may_render_differently(harness: ArgoCdHarness) -> None:
+    """The directory may have a file for one name: `.argocd-source-<name>.yaml`."""
 
     def render(inputs: RenderInputs) -> list[dict[str, Any]]:
         return [config_map("web", own=str(inputs.app_name == "one"))]

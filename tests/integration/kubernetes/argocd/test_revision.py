@@ -27,12 +27,14 @@ HEAD = {"repository": URL, "commit": "{{ version.tag }}"}
 
 @pytest.fixture
 async def harness() -> AsyncIterator[ArgoCdHarness]:
-    """Make two repositories with two folders each: blue on `main`, red at `head`."""
+    """Make two repositories with two directories each: blue on `main`, red at `head`."""
     async with open_argocd() as harness:
         for address in (URL, OTHER_URL):
             for branch, color in (("main", "blue"), ("head", "red"), ("v1.2.3", "blue")):
-                folders = {name: Directory([config_map(name, color=color)]) for name in ("a", "b")}
-                harness.argocd.repository(address).commit(branch, folders)
+                directories = {
+                    name: Directory([config_map(name, color=color)]) for name in ("a", "b")
+                }
+                harness.argocd.repository(address).commit(branch, directories)
         yield harness
 
 
@@ -80,7 +82,7 @@ async def plan_pull_request(
 
 @pytest.fixture
 def github_url(harness: ArgoCdHarness) -> str:
-    """Return the address of a repository OWNER/NAME with the same folders."""
+    """Return the address of a repository OWNER/NAME with the same directories."""
     address = "https://github.com/git.example.test/shop.git"
     harness.argocd.repo_server.repositories[address] = harness.repository
     return address

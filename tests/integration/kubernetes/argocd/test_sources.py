@@ -16,7 +16,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     DeploySpec,
-    Folder,
+    Directory,
     GitPath,
     Release,
     RemoteChart,
@@ -75,7 +75,7 @@ def set_parameter(value: str, **fields: Any) -> dict[str, Any]:
     ("files", "source", "tools"),
     [
         (CHART, read_source(), [Release]),
-        (CHART | OVERLAY, read_source(helm={"skipCrds": False}), [Folder]),
+        (CHART | OVERLAY, read_source(helm={"skipCrds": False}), [Directory]),
         (CHART | OVERLAY, read_source(helm={"skipTests": True}), [Release]),
         (CHART, read_source(directory={"jsonnet": {}}), [Release]),
         (CHART, read_source(directory={"recurse": True}), []),
@@ -174,7 +174,7 @@ def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
         "components": ["extra"],
         "replicas": [{"name": "web", "count": 0}],
     }
-    expected = Folder(GitPath("app", URL), overrides, True, capabilities={"kubeVersion": "1.30"})
+    expected = Directory(GitPath("app", URL), overrides, True, capabilities={"kubeVersion": "1.30"})
     assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).parts == (expected,)
 
 

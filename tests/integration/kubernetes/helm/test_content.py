@@ -77,11 +77,11 @@ def test_only_checks_for_custom_apis_need_a_cluster(
     assert read_chart(tmp_path).uses_capabilities is uses_capabilities
 
 
-def write_chart(folder: Path, file: str, template: str) -> None:
-    path = folder / file
+def write_chart(directory: Path, file: str, template: str) -> None:
+    path = directory / file
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(template)
-    (folder / "Chart.yaml").write_text("name: web\n")
+    (directory / "Chart.yaml").write_text("name: web\n")
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
     chart = tmp_path / "chart"
     write_chart(chart, "templates/a.yaml", "kind: ConfigMap")
     helm = tmp_path / "helm"
-    # Prints its input, and fails if a file in its folder has the same text.
+    # Prints its input, and fails if a file in its directory has the same text.
     helm.write_text("#!/bin/sh\n! grep -rq canary . && cat\n")
     helm.chmod(0o755)
     values = {"password": "canary"}
@@ -227,7 +227,7 @@ def test_a_large_values_file_is_an_error(tmp_path: Path) -> None:
         read_chart(tmp_path)
 
 
-def test_files_in_a_linked_folder_belong_to_the_chart(tmp_path: Path) -> None:
+def test_files_in_a_linked_directory_belong_to_the_chart(tmp_path: Path) -> None:
     write_chart(tmp_path, "common/a.yaml", "replicas: 1")
     write_chart(tmp_path / "web", "values.yaml", "")
     (tmp_path / "web/templates").symlink_to("../common")

@@ -56,13 +56,13 @@ async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = Non
     )
 
 
-def log_in(folder: Path, server: Server) -> None:
+def log_in(directory: Path, server: Server) -> None:
     server.credentials = BASIC
     entry = {"name": "team", "url": f"{server.url}/", "username": "me", "password": CANARY}
-    (folder / "repositories.yaml").write_text(f"repositories: [{json.dumps(entry)}]")
-    (folder / "registry").mkdir()
+    (directory / "repositories.yaml").write_text(f"repositories: [{json.dumps(entry)}]")
+    (directory / "registry").mkdir()
     auths = {server.url.partition("://")[2]: {"auth": BASIC.split()[1]}}
-    (folder / "registry/config.json").write_text(json.dumps({"auths": auths}, indent="\t"))
+    (directory / "registry/config.json").write_text(json.dumps({"auths": auths}, indent="\t"))
 
 
 both_protocols = pytest.mark.parametrize("is_oci", [False, True])

@@ -36,7 +36,7 @@ asyncio.run(main())
 
 
 @pytest.fixture
-def folder() -> Iterator[Path]:
+def directory() -> Iterator[Path]:
     # A short path that the server's account can access, even if root runs the tests.
     with tempfile.TemporaryDirectory(prefix="fe-") as name:
         Path(name).chmod(0o711)
@@ -45,8 +45,8 @@ def folder() -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def template() -> Iterator[Path]:
-    async def create(folder: Path) -> None:
-        async with EmbeddedPostgres(folder, ephemeral=True):
+    async def create(directory: Path) -> None:
+        async with EmbeddedPostgres(directory, ephemeral=True):
             pass
 
     with tempfile.TemporaryDirectory(prefix="fe-") as name:
@@ -55,14 +55,14 @@ def template() -> Iterator[Path]:
 
 
 @pytest.fixture
-def used_folder(folder: Path, template: Path) -> Path:
-    """Return a folder with a stopped cluster. Copying one is much faster than `initdb`."""
-    subprocess.run(["cp", "-a", template / "postgres", folder], check=True)
-    return folder
+def used_directory(directory: Path, template: Path) -> Path:
+    """Return a directory with a stopped cluster. Copying one is much faster than `initdb`."""
+    subprocess.run(["cp", "-a", template / "postgres", directory], check=True)
+    return directory
 
 
-def read_server_pid(folder: Path) -> int:
-    return int((folder / "postgres/data/postmaster.pid").read_text().split("\n")[0])
+def read_server_pid(directory: Path) -> int:
+    return int((directory / "postgres/data/postmaster.pid").read_text().split("\n")[0])
 
 
 async def query(dsn: str, statement: str) -> object:
@@ -80,9 +80,9 @@ async def is_reachable(dsn: str) -> bool:
 
 
 @asynccontextmanager
-async def run_other_process(folder: Path) -> AsyncIterator[asyncio.subprocess.Process]:
+async def run_other_process(directory: Path) -> AsyncIterator[asyncio.subprocess.Process]:
     child = await asyncio.create_subprocess_exec(  # noqa: TID251
-        *(sys.executable, "-c", JOIN_AND_WAIT, str(folder)),
+        *(sys.executable, "-c", JOIN_AND_WAIT, str(directory)),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )
@@ -100,41 +100,41 @@ async def read_line(child: asyncio.subprocess.Process) -> str:
 
 
 @contextmanager
-def mount_tmpfs(folder: Path, option: str) -> Iterator[None]:
-    argv = ["mount", "-t", "tmpfs", "-o", option, "tmpfs", str(folder)]
+def mount_tmpfs(directory: Path, option: str) -> Iterator[None]:
+    argv = ["mount", "-t", "tmpfs", "-o", option, "tmpfs", str(directory)]
     if subprocess.run(argv, capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting is not allowed here")
     try:
         yield
     finally:
-        subprocess.run(["umount", "-l", str(folder)], check=True)
+        subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
-async def test_a_server_starts_responds_and_stops(folder: Path) -> None:
-    async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
+async def test_a_server_starts_responds_and_stops(directory: Path) -> None:
+    async with EmbeddedPostgres(directory, ephemeral=True) as dsn:
         assert await query(dsn, "SELECT 1") == 1
         assert str(await query(dsn, "SHOW listen_addresses")) == ""
     assert not await is_reachable(dsn)
-    assert not (folder / "postgres/data/postmaster.pid").exists()
+    assert not (directory / "postgres/data/postmaster.pid").exists()
 
 
-async def test_start_and_stop_are_idempotent(used_folder: Path) -> None:
-    server = EmbeddedPostgres(used_folder, ephemeral=True)
+async def test_start_and_stop_are_idempotent(used_directory: Path) -> None:
+    server = EmbeddedPostgres(used_directory, ephemeral=True)
     assert await server.start() == await server.start()
     await server.stop()
     await server.stop()
 
 
-async def test_data_survives_a_restart(folder: Path) -> None:
-    async with EmbeddedPostgres(folder) as dsn:
+async def test_data_survives_a_restart(directory: Path) -> None:
+    async with EmbeddedPostgres(directory) as dsn:
         assert await query(dsn, "SHOW fsync") == "on"
         await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
-    async with EmbeddedPostgres(folder) as dsn:
+    async with EmbeddedPostgres(directory) as dsn:
         assert await query(dsn, "SELECT n FROM kept") == 7
 
 
-async def test_two_users_in_one_process_share_the_server(folder: Path) -> None:
-    first, second = (EmbeddedPostgres(folder, ephemeral=True) for _ in range(2))
+async def test_two_users_in_one_process_share_the_server(directory: Path) -> None:
+    first, second = (EmbeddedPostgres(directory, ephemeral=True) for _ in range(2))
     dsns = await asyncio.gather(first.start(), second.start())
     assert dsns[0] == dsns[1]
     await first.stop()
@@ -143,10 +143,10 @@ async def test_two_users_in_one_process_share_the_server(folder: Path) -> None:
     assert not await is_reachable(dsns[1])
 
 
-async def test_the_last_process_stops_the_shared_server(used_folder: Path) -> None:
-    server = EmbeddedPostgres(used_folder, ephemeral=True)
+async def test_the_last_process_stops_the_shared_server(used_directory: Path) -> None:
+    server = EmbeddedPostgres(used_directory, ephemeral=True)
     dsn = await server.start()
-    async with run_other_process(used_folder) as child:
+    async with run_other_process(used_directory) as child:
         assert await read_line(child) == dsn
         await server.stop()
         assert await is_reachable(dsn)
@@ -155,45 +155,45 @@ async def test_the_last_process_stops_the_shared_server(used_folder: Path) -> No
     assert not await is_reachable(dsn)
 
 
-async def test_the_server_stops_after_its_only_user_was_killed(used_folder: Path) -> None:
-    async with run_other_process(used_folder) as child:
+async def test_the_server_stops_after_its_only_user_was_killed(used_directory: Path) -> None:
+    async with run_other_process(used_directory) as child:
         dsn = await read_line(child)
-        pid = read_server_pid(used_folder)
+        pid = read_server_pid(used_directory)
         child.kill()
         await child.wait()
     async with asyncio.timeout(TIMEOUT):
         while await is_reachable(dsn):
             await asyncio.sleep(0.01)
-    async with EmbeddedPostgres(used_folder, ephemeral=True) as new_dsn:
+    async with EmbeddedPostgres(used_directory, ephemeral=True) as new_dsn:
         assert new_dsn == dsn
-        assert read_server_pid(used_folder) != pid
+        assert read_server_pid(used_directory) != pid
 
 
-async def test_a_new_user_gets_a_server_while_the_last_one_is_killed(used_folder: Path) -> None:
-    async with run_other_process(used_folder) as child:
+async def test_a_new_user_gets_a_server_while_the_last_one_is_killed(used_directory: Path) -> None:
+    async with run_other_process(used_directory) as child:
         await read_line(child)
         child.kill()
-        async with EmbeddedPostgres(used_folder, ephemeral=True) as dsn:
+        async with EmbeddedPostgres(used_directory, ephemeral=True) as dsn:
             assert await query(dsn, "SELECT pg_sleep(0.2) IS NOT NULL")
 
 
-async def test_killing_one_user_does_not_stop_the_server(used_folder: Path) -> None:
-    async with EmbeddedPostgres(used_folder, ephemeral=True) as dsn:
-        pid = read_server_pid(used_folder)
-        async with run_other_process(used_folder) as child:
+async def test_killing_one_user_does_not_stop_the_server(used_directory: Path) -> None:
+    async with EmbeddedPostgres(used_directory, ephemeral=True) as dsn:
+        pid = read_server_pid(used_directory)
+        async with run_other_process(used_directory) as child:
             await read_line(child)
             child.kill()
             await child.wait()
         assert await is_reachable(dsn)
-        assert read_server_pid(used_folder) == pid
+        assert read_server_pid(used_directory) == pid
 
 
-async def test_a_killed_server_is_restarted_with_its_data(used_folder: Path) -> None:
-    server = EmbeddedPostgres(used_folder)
+async def test_a_killed_server_is_restarted_with_its_data(used_directory: Path) -> None:
+    server = EmbeddedPostgres(used_directory)
     dsn = await server.start()
     await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
-    os.kill(read_server_pid(used_folder), signal.SIGKILL)
-    restarted = EmbeddedPostgres(used_folder)
+    os.kill(read_server_pid(used_directory), signal.SIGKILL)
+    restarted = EmbeddedPostgres(used_directory)
     dsn = await restarted.start()
     assert await query(dsn, "SELECT n FROM kept") == 7
     await restarted.stop()
@@ -202,28 +202,28 @@ async def test_a_killed_server_is_restarted_with_its_data(used_folder: Path) -> 
 
 
 async def test_a_stale_pid_file_with_the_id_of_another_process_is_ignored(
-    used_folder: Path,
+    used_directory: Path,
 ) -> None:
-    async with EmbeddedPostgres(used_folder, ephemeral=True):
-        text = (used_folder / "postgres/data/postmaster.pid").read_text()
+    async with EmbeddedPostgres(used_directory, ephemeral=True):
+        text = (used_directory / "postgres/data/postmaster.pid").read_text()
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
-        stale = used_folder / "postgres/data/postmaster.pid"
+        stale = used_directory / "postgres/data/postmaster.pid"
         stale.write_text("\n".join([str(child.pid), *text.split("\n")[1:]]))
-        async with EmbeddedPostgres(used_folder, ephemeral=True) as dsn:
+        async with EmbeddedPostgres(used_directory, ephemeral=True) as dsn:
             assert await query(dsn, "SELECT 1") == 1
         assert child.poll() is None
 
 
-async def test_a_killed_server_is_restarted_while_it_is_used(used_folder: Path) -> None:
-    async with EmbeddedPostgres(used_folder, ephemeral=True) as dsn:
+async def test_a_killed_server_is_restarted_while_it_is_used(used_directory: Path) -> None:
+    async with EmbeddedPostgres(used_directory, ephemeral=True) as dsn:
         await query(dsn, "CREATE TABLE kept AS SELECT 7 AS n")
-        killed_pid = read_server_pid(used_folder)
+        killed_pid = read_server_pid(used_directory)
         os.kill(killed_pid, signal.SIGKILL)
         async with asyncio.timeout(TIMEOUT):
             while Path(f"/proc/{killed_pid}").exists() or not await is_reachable(dsn):
                 await asyncio.sleep(0.05)
         assert await query(dsn, "SELECT n FROM kept") == 7
-        new_pid = read_server_pid(used_folder)
+        new_pid = read_server_pid(used_directory)
     assert not await is_reachable(dsn)
     # PostgreSQL removes its PID file shortly before its process ends.
     async with asyncio.timeout(TIMEOUT):
@@ -231,48 +231,48 @@ async def test_a_killed_server_is_restarted_while_it_is_used(used_folder: Path) 
             await asyncio.sleep(0.01)
 
 
-async def test_an_interrupted_initialization_is_repeated(folder: Path) -> None:
-    leftover = folder / "postgres" / "unfinished"
+async def test_an_interrupted_initialization_is_repeated(directory: Path) -> None:
+    leftover = directory / "postgres" / "unfinished"
     leftover.mkdir(parents=True)
     (leftover / "PG_VERSION").write_text("18\n")
-    async with EmbeddedPostgres(folder, ephemeral=True) as dsn:
+    async with EmbeddedPostgres(directory, ephemeral=True) as dsn:
         assert await is_reachable(dsn)
 
 
-async def test_other_users_cannot_connect(used_folder: Path) -> None:
-    async with EmbeddedPostgres(used_folder, ephemeral=True) as dsn:
-        data_folder = used_folder / "postgres" / "data"
-        assert stat.S_IMODE(data_folder.stat().st_mode) == 0o700
-        assert stat.S_IMODE((data_folder / ".s.PGSQL.5432").stat().st_mode) == 0o700
+async def test_other_users_cannot_connect(used_directory: Path) -> None:
+    async with EmbeddedPostgres(used_directory, ephemeral=True) as dsn:
+        data_directory = used_directory / "postgres" / "data"
+        assert stat.S_IMODE(data_directory.stat().st_mode) == 0o700
+        assert stat.S_IMODE((data_directory / ".s.PGSQL.5432").stat().st_mode) == 0o700
         with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry"):
             await query(dsn.replace("foretell@", "postgres@"), "SELECT 1")
 
 
-async def test_a_long_path_with_a_comma_works(folder: Path) -> None:
-    deep = folder / ("a," + "x" * 120)
+async def test_a_long_path_with_a_comma_works(directory: Path) -> None:
+    deep = directory / ("a," + "x" * 120)
     async with EmbeddedPostgres(deep, ephemeral=True) as dsn:
         assert await is_reachable(dsn)
 
 
-async def test_a_cluster_of_another_version_is_not_changed(used_folder: Path) -> None:
-    version_file = used_folder / "postgres/data/PG_VERSION"
+async def test_a_cluster_of_another_version_is_not_changed(used_directory: Path) -> None:
+    version_file = used_directory / "postgres/data/PG_VERSION"
     version_file.write_text("15\n")
     with pytest.raises(Unavailable, match=r"created by PostgreSQL 15.*FORETELL_DATABASE_URL"):
-        await EmbeddedPostgres(used_folder, ephemeral=True).start()
+        await EmbeddedPostgres(used_directory, ephemeral=True).start()
 
 
 async def test_missing_tools_for_this_platform_are_an_error_with_a_solution(
-    monkeypatch: pytest.MonkeyPatch, folder: Path
+    monkeypatch: pytest.MonkeyPatch, directory: Path
 ) -> None:
     monkeypatch.setattr(binaries, "PACKAGE", "no_such_package")
     with pytest.raises(Unavailable, match="FORETELL_DATABASE_URL"):
-        await EmbeddedPostgres(folder).start()
+        await EmbeddedPostgres(directory).start()
 
 
-async def test_a_file_instead_of_a_data_folder_is_an_error(folder: Path) -> None:
-    (folder / "data").write_text("")
+async def test_a_file_instead_of_a_data_directory_is_an_error(directory: Path) -> None:
+    (directory / "data").write_text("")
     with pytest.raises(Unavailable, match="File exists"):
-        await EmbeddedPostgres(folder / "data").start()
+        await EmbeddedPostgres(directory / "data").start()
 
 
 @pytest.mark.parametrize(("last_user", "expected_uid"), [("nobody", 2), ("mail", 1)])
@@ -292,36 +292,36 @@ def test_root_runs_initdb_as_nobody_or_the_first_other_user(
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root runs the server as another user")
 class TestAsRoot:
-    async def test_the_server_runs_as_an_unused_account(self, folder: Path) -> None:
+    async def test_the_server_runs_as_an_unused_account(self, directory: Path) -> None:
         users = Path("/etc/passwd").read_text()
-        async with EmbeddedPostgres(folder, ephemeral=True):
-            status = Path(f"/proc/{read_server_pid(folder)}/status").read_text()
+        async with EmbeddedPostgres(directory, ephemeral=True):
+            status = Path(f"/proc/{read_server_pid(directory)}/status").read_text()
         assert "Uid:\t60743\t60743\t60743\t60743" in status
         assert Path("/etc/passwd").read_text() == users
 
-    async def test_tools_in_a_private_folder_are_copied(
-        self, folder: Path, monkeypatch: pytest.MonkeyPatch
+    async def test_tools_in_a_private_directory_are_copied(
+        self, directory: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        private_folder = folder / "closed"
-        private_folder.mkdir(mode=0o700)
-        inside = private_folder / "site-packages"
+        private_directory = directory / "closed"
+        private_directory.mkdir(mode=0o700)
+        inside = private_directory / "site-packages"
         inside.symlink_to(binaries.find_bin_dir().parent.parent.parent)
         monkeypatch.setattr(binaries, "_is_accessible", lambda *_: False)
-        async with EmbeddedPostgres(folder / "d", ephemeral=True) as dsn:
+        async with EmbeddedPostgres(directory / "d", ephemeral=True) as dsn:
             assert await is_reachable(dsn)
-            tool = os.readlink(f"/proc/{read_server_pid(folder / 'd')}/exe")
-        assert Path(tool).is_relative_to(folder / "d" / "postgres")
+            tool = os.readlink(f"/proc/{read_server_pid(directory / 'd')}/exe")
+        assert Path(tool).is_relative_to(directory / "d" / "postgres")
 
-    async def test_a_folder_that_the_server_cannot_enter_is_named(self, folder: Path) -> None:
-        private_folder = folder / "closed"
-        private_folder.mkdir(mode=0o700)
-        with pytest.raises(Unavailable, match=f"can't access {private_folder}"):
-            await EmbeddedPostgres(private_folder / "deeper" / "data").start()
+    async def test_a_directory_that_the_server_cannot_enter_is_named(self, directory: Path) -> None:
+        private_directory = directory / "closed"
+        private_directory.mkdir(mode=0o700)
+        with pytest.raises(Unavailable, match=f"can't access {private_directory}"):
+            await EmbeddedPostgres(private_directory / "deeper" / "data").start()
 
-    async def test_a_full_disk_is_an_error(self, folder: Path) -> None:
-        with mount_tmpfs(folder, "size=8m"), pytest.raises(Unavailable, match="disk is full"):
-            await EmbeddedPostgres(folder / "data").start()
+    async def test_a_full_disk_is_an_error(self, directory: Path) -> None:
+        with mount_tmpfs(directory, "size=8m"), pytest.raises(Unavailable, match="disk is full"):
+            await EmbeddedPostgres(directory / "data").start()
 
-    async def test_a_read_only_disk_is_an_error(self, folder: Path) -> None:
-        with mount_tmpfs(folder, "ro"), pytest.raises(Unavailable, match="disk is read-only"):
-            await EmbeddedPostgres(folder / "data").start()
+    async def test_a_read_only_disk_is_an_error(self, directory: Path) -> None:
+        with mount_tmpfs(directory, "ro"), pytest.raises(Unavailable, match="disk is read-only"):
+            await EmbeddedPostgres(directory / "data").start()

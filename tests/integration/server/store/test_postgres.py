@@ -252,8 +252,8 @@ async def test_one_error_makes_the_pool_check_all_connections(database: str) -> 
 @pytest.mark.slow
 async def test_a_store_survives_a_server_restart() -> None:
     async with AsyncExitStack() as stack:
-        folder = stack.enter_context(TemporaryDirectory(prefix="foretell-test-"))
-        server = EmbeddedPostgres(Path(folder), ephemeral=True)
+        directory = stack.enter_context(TemporaryDirectory(prefix="foretell-test-"))
+        server = EmbeddedPostgres(Path(directory), ephemeral=True)
         dsn = await server.start()
         stack.push_async_callback(server.stop)
         await migrate_async(dsn)

@@ -362,8 +362,8 @@ class TestRecovery:
 
     @pytest.mark.slow
     async def test_work_survives_a_killed_and_restarted_server(self) -> None:
-        with tempfile.TemporaryDirectory(prefix="fq-") as folder:
-            server = EmbeddedPostgres(Path(folder))
+        with tempfile.TemporaryDirectory(prefix="fq-") as directory:
+            server = EmbeddedPostgres(Path(directory))
             dsn = await server.start()
             await migrate_async(dsn)
             may_finish = asyncio.Event()
@@ -371,9 +371,9 @@ class TestRecovery:
             async with run_worker(dsn, {Step.INVOKE: handler}):
                 await add_jobs(dsn, *(Job(Step.INVOKE, str(n)) for n in range(5)))
                 await handler.wait_for_calls(5)
-                pid = (Path(folder) / "postgres/data/postmaster.pid").read_text().split()[0]
+                pid = (Path(directory) / "postgres/data/postmaster.pid").read_text().split()[0]
                 os.kill(int(pid), signal.SIGKILL)
-                restarted = EmbeddedPostgres(Path(folder))
+                restarted = EmbeddedPostgres(Path(directory))
                 await restarted.start()
                 await handler.wait_for_calls(10)
                 may_finish.set()

@@ -182,13 +182,13 @@ async def test_workspaces_of_one_repository_share_the_archive(
 
     monkeypatch.setattr(harness.agent._tools.isolation, "run", run)
     workspace = harness.workspace
-    for id, folder in (("i-1", "infra"), ("i-2", "")):
-        workspace.working_directory = folder
+    for id, directory in (("i-1", "infra"), ("i-2", "")):
+        workspace.working_directory = directory
         await harness.plan(id=id)
     assert packed == [""]
 
 
-async def test_with_a_path_only_that_folder_is_uploaded(harness: TerraformCloudHarness) -> None:
+async def test_with_a_path_only_that_directory_is_uploaded(harness: TerraformCloudHarness) -> None:
     await harness.plan(repository={"url": ".", "path": "infra"})
     assert list_uploaded_files(harness) == ["main.tf", "modules/m/main.tf"]
 

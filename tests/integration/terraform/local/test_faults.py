@@ -28,7 +28,7 @@ from foretell.terraform import driver
 from foretell.terraform.isolation import allow_writing, confine_plan
 from foretell.terraform.local import runs
 from foretell.terraform.local.agent import TerraformAgent
-from foretell.terraform.local.running_plans import FOLDER_VARIABLE
+from foretell.terraform.local.running_plans import DIRECTORY_VARIABLE
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.testing.agents import (
     AgentCase,
@@ -52,13 +52,13 @@ def _let_the_fake_record(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runs, "confine_plan", confine)
 
 
-def read_calls(folder: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in (folder / "calls").read_text().splitlines()]
+def read_calls(directory: Path) -> list[dict[str, Any]]:
+    return [json.loads(line) for line in (directory / "calls").read_text().splitlines()]
 
 
 @dataclass(frozen=True)
 class TerraformHarness:
-    """The agent, and the folder of its tool."""
+    """The agent, and the directory of its tool."""
 
     tools: AgentTools
     agent: TerraformAgent
@@ -83,10 +83,10 @@ class TerraformHarness:
             await self.plan(**config)
         assert SECRET not in caught.value.message
         assert str(self.cache) not in caught.value.message
-        assert self.list_plan_folders() == []
+        assert self.list_plan_directories() == []
         return caught.value
 
-    def list_plan_folders(self) -> list[Path]:
+    def list_plan_directories(self) -> list[Path]:
         return list((self.cache / "terraform" / "plans").glob("*"))
 
     async def wait_until_started(self) -> None:
@@ -104,7 +104,7 @@ class TerraformHarness:
         processes = []
         for file in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
-                if f"{FOLDER_VARIABLE}={self.cache}".encode() in file.read_bytes():
+                if f"{DIRECTORY_VARIABLE}={self.cache}".encode() in file.read_bytes():
                     processes.append(int(file.parent.name))
         return processes
 
@@ -172,17 +172,17 @@ async def test_each_command_runs_without_input_locks_or_shared_data(
         assert call["stdin"] == ""
         assert call["env"]["TF_INPUT"] == "0"
         assert call["env"]["VALUE"] == SECRET
-        folder_names = {"HOME", FOLDER_VARIABLE}
-        folder_names |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
+        directory_names = {"HOME", DIRECTORY_VARIABLE}
+        directory_names |= {"TF_PLUGIN_CACHE_DIR"} if command == "init" else set()
         other_names = {OWNER_ENV_VAR, "PATH", "LANG", "LC_CTYPE", "VALUE", "TF_IN_AUTOMATION"}
         other_names |= {"TF_INPUT", "CHECKPOINT_DISABLE", "GIT_TERMINAL_PROMPT", "GIT_SSH_COMMAND"}
         assert call["env"].pop("TF_DATA_DIR") == ".terraform"
         assert len(call["env"].pop("TMPDIR") + "/plugin0123456789") <= 103, "a provider's socket"
-        assert set(call["env"]) <= folder_names | other_names
-        assert all(call["env"][name].startswith(str(harness.cache)) for name in folder_names)
+        assert set(call["env"]) <= directory_names | other_names
+        assert all(call["env"][name].startswith(str(harness.cache)) for name in directory_names)
 
 
-async def test_targets_have_separate_folders(harness: TerraformHarness) -> None:
+async def test_targets_have_separate_directories(harness: TerraformHarness) -> None:
     await asyncio.gather(harness.plan(), harness.plan())
     plans = [call for call in read_calls(harness.tool_dir) if call["command"] == "plan"]
     assert len({plan["env"]["TMPDIR"] for plan in plans}) == 2
@@ -283,7 +283,7 @@ async def test_a_canceled_plan_is_interrupted_and_leaves_no_files(
         await task
     assert (harness.tool_dir / "interrupted").exists()
     assert harness.have_processes_ended()
-    assert harness.list_plan_folders() == []
+    assert harness.list_plan_directories() == []
 
 
 @pytest.mark.parametrize("caller", ["the same process", "another process"])
@@ -297,7 +297,7 @@ async def test_abandoning_stops_a_running_plan(harness: TerraformHarness, caller
         await task
     assert (harness.tool_dir / "interrupted").exists()
     assert harness.have_processes_ended()
-    assert harness.list_plan_folders() == []
+    assert harness.list_plan_directories() == []
 
 
 async def test_a_sweep_stops_plans_that_are_not_live(harness: TerraformHarness) -> None:
@@ -318,33 +318,35 @@ async def test_an_absolute_variables_file_is_rejected(harness: TerraformHarness)
         await harness.plan(varFiles=["/etc/x.tfvars"])
 
 
-async def test_a_sweep_deletes_folders_of_dead_workers(harness: TerraformHarness) -> None:
+async def test_a_sweep_deletes_directories_of_dead_workers(harness: TerraformHarness) -> None:
     plans = harness.cache / "terraform" / "plans"
     for name in ("i-1-abc", "i-2-abc"):
         (plans / name).mkdir(parents=True)
         (plans / name / "plan").write_text(SECRET)
     leftovers = await harness.agent.sweep({}, timedelta(0), frozenset({InvocationId("i-1")}))
     assert leftovers.removed == 1
-    assert [path.name for path in harness.list_plan_folders()] == ["i-1-abc"]
+    assert [path.name for path in harness.list_plan_directories()] == ["i-1-abc"]
     context = make_context("terraform", current=None, proposed=make_side({}))
     await harness.agent.abandon(context, None)
-    assert harness.list_plan_folders() == []
+    assert harness.list_plan_directories() == []
 
 
-async def test_a_sweep_deletes_the_new_folder_of_a_killed_worker(harness: TerraformHarness) -> None:
-    folder = harness.cache / "terraform" / "plans" / "i-1-abc"
-    folder.mkdir(parents=True)
+async def test_a_sweep_deletes_the_new_directory_of_a_killed_worker(
+    harness: TerraformHarness,
+) -> None:
+    directory = harness.cache / "terraform" / "plans" / "i-1-abc"
+    directory.mkdir(parents=True)
     live = frozenset({InvocationId("i-1")})
     assert (await harness.agent.sweep({}, timedelta(hours=1), live)).removed == 0
-    (folder / "lock").touch()
+    (directory / "lock").touch()
     assert (await harness.agent.sweep({}, timedelta(hours=1), live)).removed == 1
 
 
 async def test_abandoning_kills_the_tool_of_a_killed_worker(harness: TerraformHarness) -> None:
-    folder = harness.cache / "terraform" / "plans" / "i-1-abc"
-    folder.mkdir(parents=True)
-    (folder / "lock").touch()
-    plan_env = {FOLDER_VARIABLE: str(folder)}
+    directory = harness.cache / "terraform" / "plans" / "i-1-abc"
+    directory.mkdir(parents=True)
+    (directory / "lock").touch()
+    plan_env = {DIRECTORY_VARIABLE: str(directory)}
     orphan, unrelated = (subprocess.Popen(["sleep", "600"], env=env) for env in (plan_env, {}))
     try:
         await harness.agent.abandon(
@@ -352,7 +354,7 @@ async def test_abandoning_kills_the_tool_of_a_killed_worker(harness: TerraformHa
         )
         assert orphan.wait(TIMEOUT) == -signal.SIGKILL
         assert unrelated.poll() is None
-        assert harness.list_plan_folders() == []
+        assert harness.list_plan_directories() == []
     finally:
         for process in (orphan, unrelated):
             process.kill()

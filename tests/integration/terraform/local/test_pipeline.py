@@ -26,25 +26,27 @@ CONFIG = {"repository": {"url": "."}, "env": ["VALUE"], "planKey": {"env": "KEY"
 
 @dataclass(frozen=True)
 class Jobs:
-    folder: Path
+    directory: Path
 
     async def plan(
         self, environ: Mapping[str, str], config: Mapping[str, Any] = CONFIG, **values: Any
     ) -> Outcome:
-        values = {"terraform": self.folder / "bin/terraform", "transfer_key": "t" * 32, **values}
-        settings = make_settings(cache_dir=self.folder / "cache", **values)
+        values = {"terraform": self.directory / "bin/terraform", "transfer_key": "t" * 32, **values}
+        settings = make_settings(cache_dir=self.directory / "cache", **values)
         async with agent_tools(settings, trusted=True, environ=environ) as tools:
             tools = replace(tools, settings=replace(tools.settings, in_pipeline=True))
-            side = make_side(config, checkout=Checkout(str(self.folder / "tree"), ""))
+            side = make_side(config, checkout=Checkout(str(self.directory / "tree"), ""))
             context = make_context("terraform", current=None, proposed=side)
             return await TerraformAgent(tools).plan(context, None)
 
     async def save(self, **environ: str) -> Outcome:
-        return await self.plan(environ, save_terraform=self.folder / "plans")
+        return await self.plan(environ, save_terraform=self.directory / "plans")
 
     async def load(self, **values: Any) -> Outcome:
-        folder = self.folder / "plans"
-        return await self.plan({"KEY": KEY}, load_terraform=folder, terraform="/missing", **values)
+        directory = self.directory / "plans"
+        return await self.plan(
+            {"KEY": KEY}, load_terraform=directory, terraform="/missing", **values
+        )
 
 
 @pytest.fixture
@@ -76,14 +78,14 @@ async def test_a_job_that_comments_does_not_expose_its_secrets(
     environ = {"VALUE": SECRET, "KEY": KEY, "ALIAS": f"-{KEY}-", "GITHUB_TOKEN": "token"}
     with pytest.raises(AgentRejected, match=message):
         await jobs.plan(environ, {**CONFIG, **config})
-    assert not (jobs.folder / "bin/calls").exists()
+    assert not (jobs.directory / "bin/calls").exists()
 
 
 async def test_the_second_job_reads_only_the_plan_of_its_own_files(jobs: Jobs) -> None:
     with pytest.raises(AgentRejected, match="saved no plan"):
         await jobs.load()
     await jobs.save(VALUE=SECRET)
-    (file,) = (jobs.folder / "plans").iterdir()
+    (file,) = (jobs.directory / "plans").iterdir()
     assert b"secrets" not in file.read_bytes()
     outcome = await jobs.load()
     assert isinstance(outcome, Done)
@@ -92,16 +94,16 @@ async def test_the_second_job_reads_only_the_plan_of_its_own_files(jobs: Jobs) -
     for key, message in (("x" * 32, "cannot decrypt"), ("x", "shorter than 32 bytes")):
         with pytest.raises(AgentRejected, match=message):
             await jobs.load(transfer_key=key)
-    (jobs.folder / "tree/main.tf").touch()
+    (jobs.directory / "tree/main.tf").touch()
     with pytest.raises(AgentRejected, match="files changed since its plan was saved"):
         await jobs.load()
 
 
 async def test_the_second_job_checks_that_a_skipped_stack_is_unchanged(jobs: Jobs) -> None:
-    side = make_side(CONFIG, checkout=Checkout(str(jobs.folder / "tree"), ""))
+    side = make_side(CONFIG, checkout=Checkout(str(jobs.directory / "tree"), ""))
     context = make_context("terraform", current=None, proposed=side)
-    transfer = PlanTransfer(jobs.folder / "plans", b"t" * 32)
-    stack = read_stack(jobs.folder / "tree", ".")
+    transfer = PlanTransfer(jobs.directory / "plans", b"t" * 32)
+    stack = read_stack(jobs.directory / "tree", ".")
     transfer.save(
         context, stack, StackOutcome(diagnostics=(Diagnostic(Reason.OTHER_STACK, "reads x"),))
     )
@@ -129,7 +131,7 @@ async def test_the_second_job_reports_the_error_of_the_first(jobs: Jobs) -> None
 async def test_no_tool_of_the_checkout_runs(jobs: Jobs) -> None:
     config = {"repository": {"url": "."}, "bin": "./tofu"}
     with pytest.raises(AgentRejected, match="a pull request can replace"):
-        await jobs.plan({}, config, save_terraform=jobs.folder / "plans")
+        await jobs.plan({}, config, save_terraform=jobs.directory / "plans")
 
 
 async def test_the_key_of_the_repository_stays_away_from_terraform(jobs: Jobs) -> None:
@@ -137,4 +139,6 @@ async def test_the_key_of_the_repository_stays_away_from_terraform(jobs: Jobs) -
     with pytest.raises(AgentRejected, match="VALUE has the plan key"):
         await jobs.plan({"VALUE": KEY}, config, plan_key=KEY)
     with pytest.raises(AgentRejected, match="the job that runs Terraform has the plan key"):
-        await jobs.plan({"VALUE": "a"}, config, plan_key=KEY, save_terraform=jobs.folder / "plans")
+        await jobs.plan(
+            {"VALUE": "a"}, config, plan_key=KEY, save_terraform=jobs.directory / "plans"
+        )

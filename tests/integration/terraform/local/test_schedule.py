@@ -61,10 +61,10 @@ class Change:
 
     def _make_context(self, stack: str) -> DispatchContext:
         config = {"repository": {"url": ".", "path": f"live/dev/{stack}"}}
-        checkouts = Checkout(str(self.base.folder), ""), Checkout(str(self.head.folder), "")
+        checkouts = Checkout(str(self.base.directory), ""), Checkout(str(self.head.directory), "")
         config |= self.configs.get(stack, {})
         base, head = (make_side(config, checkout=checkout) for checkout in checkouts)
-        exists = (self.head.folder / "live/dev" / stack).exists()
+        exists = (self.head.directory / "live/dev" / stack).exists()
         context = make_context("terraform", current=base, proposed=head if exists else None)
         return replace(context, invocation_id=InvocationId(stack), revisions=checkouts)
 
@@ -153,7 +153,7 @@ async def test_the_next_attempt_plans_an_unavailable_upstream_again(change: Chan
 
 
 async def test_the_reader_of_a_removed_stack_gets_no_outputs(change: Change) -> None:
-    shutil.rmtree(change.head.folder / NETWORK)
+    shutil.rmtree(change.head.directory / NETWORK)
     change.plans["network"] = {"subnet": {"actions": ["delete"], "before": "a", "after": None}}
     change.plans["database"] = AgentRejected("no attribute subnet")
     assert (await change.plan())["database"] == (
@@ -193,11 +193,11 @@ async def test_independent_upstreams_are_planned_at_the_same_time(change: Change
     assert change.effects.keys() == {"dns", "network"}
 
 
-async def test_cycles_and_unknown_folders_are_errors(change: Change) -> None:
+async def test_cycles_and_unknown_directories_are_errors(change: Change) -> None:
     change.configs = {"network": {"dependsOn": ["../database"]}, "dns": {"dependsOn": ["../x"]}}
     summary = await change.plan()
     assert f"{NETWORK} -> {DATABASE}" in summary["network"]
-    assert "the folder live/dev/x has no stack." in summary["dns"]
+    assert "the directory live/dev/x has no stack." in summary["dns"]
 
 
 async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change: Change) -> None:
@@ -245,7 +245,7 @@ async def test_readers_get_no_outputs_of_a_plan_with_the_config_of_the_base(chan
     ]
 
 
-async def test_a_new_stack_reads_the_changed_files_outside_of_its_folder(change: Change) -> None:
+async def test_a_new_stack_reads_the_changed_files_outside_of_its_directory(change: Change) -> None:
     change.head.write("live/dev/dns/main.tf", 'locals { a = file("../zones.yaml") }')
     change.head.write("live/dev/zones.yaml", "")
     context = replace(change._make_context("dns"), current=None)

@@ -60,7 +60,7 @@ def application(name: str = "web", *, cascades: bool = True, wave: int = 0, **sp
 
 
 def application_set(generator: Json, name: str = "{{.team}}", **fields: Any) -> str:
-    """Return an ApplicationSet whose Applications deploy the folder `teams/NAME`."""
+    """Return an ApplicationSet whose Applications deploy the directory `teams/NAME`."""
     template = {
         "metadata": {"name": f"{NS}-team-{name}", "labels": {LABEL: NS}},
         "spec": make_spec(f"teams/{name}"),
@@ -72,7 +72,7 @@ def application_set(generator: Json, name: str = "{{.team}}", **fields: Any) -> 
 def argo(files: Files, edits: Files) -> Scenario:
     """Return a scenario with the Application `root`."""
     root = application("root", path="apps", syncPolicy=make_policy(allowEmpty=True))
-    return Scenario({ROOT: root, "apps/README.md": "Keeps the folder", **files}, edits)
+    return Scenario({ROOT: root, "apps/README.md": "Keeps the directory", **files}, edits)
 
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:

@@ -32,7 +32,7 @@ class Controller(ABC):
     def __init__(self, servers: Servers, namespace: str, scenario: Scenario) -> None:
         self.servers = servers
         self.objects = LiveObjects(servers.kubernetes, namespace, repr(scenario))
-        self.repository = servers.folder / namespace
+        self.repository = servers.directory / namespace
         self.url = f"{servers.git_url}/{namespace}"
 
     @abstractmethod
@@ -146,7 +146,7 @@ class FluxController(Controller):
         self._releases: set[str] = set()
 
     def deploy(self, revision: str) -> list[str]:
-        archive = self.servers.folder / f"{revision}.tar.gz"
+        archive = self.servers.directory / f"{revision}.tar.gz"
         command = ["git", "archive", f"--output={archive}", f"{revision}^{{tree}}"]
         subprocess.run(command, cwd=self.repository, check=True)
         return [*super().deploy(revision), *filter(None, self._run_releases())]
@@ -168,7 +168,7 @@ class FluxController(Controller):
             "path": name,
             "url": f"{self.servers.files_url}/{name}",
             "revision": f"main@sha1:{revision}",
-            "digest": f"sha256:{sha256((self.servers.folder / name).read_bytes()).hexdigest()}",
+            "digest": f"sha256:{sha256((self.servers.directory / name).read_bytes()).hexdigest()}",
             "lastUpdateTime": "2026-01-01T00:00:00Z",
         }
         metadata = {"name": source, "namespace": self.objects.namespace}

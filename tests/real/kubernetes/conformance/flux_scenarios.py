@@ -49,7 +49,7 @@ def flux(files: Files, edits: Files) -> Scenario:
 
 
 def edit(files: Files, edits: Files, **spec: Any) -> Scenario:
-    """Return a scenario in which one Kustomization with these fields deploys the folder `app`.
+    """Return a scenario in which one Kustomization with these fields deploys the directory `app`.
 
     To save time, there is no `root` unless it has something to change.
     """

@@ -56,7 +56,7 @@ SCENARIOS = {
     "uninstall": edit({**EXTRAS, "chart/crds/items.yaml": crd()}, {DEPLOYERS: None}),
     "release-name": edit(EXTRAS, {DEPLOYERS: release(releaseName="shop")}),
     "default-release-name": edit({}, {DEPLOYERS: release(releaseName="web")}),
-    "crds-folder": edit(
+    "crds-directory": edit(
         {"chart/crds/items.yaml": crd(), "chart/crds/olds.yaml": crd("olds")},
         {
             "chart/crds/items.yaml": crd(description="Changed"),

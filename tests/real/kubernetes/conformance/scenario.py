@@ -84,7 +84,7 @@ def crd(plural: str = "items", description: str = "An item") -> str:
 
 
 def chart(name: str = "web") -> Files:
-    """Return a chart in the folder `chart`, with a ConfigMap that shows the value `mode`."""
+    """Return a chart in the directory `chart`, with a ConfigMap that shows the value `mode`."""
     return {
         "chart/Chart.yaml": f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n",
         "chart/values.yaml": "mode: slow\n",

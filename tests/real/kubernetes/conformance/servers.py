@@ -18,11 +18,11 @@ from tests.support.kubernetes.api_server import GO_ENVIRONMENT, FindTool, Kubern
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """The running servers. In `folder`, `git_url` serves repositories, and `files_url` files."""
+    """The running servers. In `directory`, `git_url` serves repositories, and `files_url` files."""
 
     kubernetes: Kubernetes
     helm: Path
-    folder: Path
+    directory: Path
     git_url: str
     files_url: str
 
@@ -33,18 +33,18 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 
 
 @contextmanager
-def start_servers(find: FindTool, folder: Path) -> Iterator[Servers]:
+def start_servers(find: FindTool, directory: Path) -> Iterator[Servers]:
     """Start Argo CD, kustomize-controller and Kubernetes' garbage collector."""
-    served = folder / "served"
+    served = directory / "served"
     served.mkdir()
     handler = partial(_QuietHandler, directory=str(served))
     with (
-        start_argo_cd(find, folder, {}) as argo_cd,
+        start_argo_cd(find, directory, {}) as argo_cd,
         serve_git(served) as git_url,
         ThreadingHTTPServer(("127.0.0.1", 0), handler) as server,
     ):
         _install_flux_crds(find("flux-crds"), argo_cd)
-        _start_controllers(find, argo_cd, folder)
+        _start_controllers(find, argo_cd, directory)
         Thread(target=server.serve_forever, daemon=True).start()
         try:
             url = f"http://127.0.0.1:{server.server_port}"
@@ -53,10 +53,10 @@ def start_servers(find: FindTool, folder: Path) -> Iterator[Servers]:
             server.shutdown()
 
 
-def _install_flux_crds(folder: Path, argo_cd: ArgoCd) -> None:
+def _install_flux_crds(directory: Path, argo_cd: ArgoCd) -> None:
     kubernetes = argo_cd.kubernetes
     for name in ("source", "kustomize", "helm"):
-        text = (folder / f"{name}-controller.yaml").read_bytes()
+        text = (directory / f"{name}-controller.yaml").read_bytes()
         documents = yaml.load_all(text, yaml.CSafeLoader)
         kubernetes.apply(
             *(item for item in documents if item["kind"] == "CustomResourceDefinition")
@@ -65,7 +65,7 @@ def _install_flux_crds(folder: Path, argo_cd: ArgoCd) -> None:
     argo_cd.wait_until(lambda: all(kubernetes.http.get(path).is_success for path in paths))
 
 
-def _start_controllers(find: FindTool, argo_cd: ArgoCd, folder: Path) -> None:
+def _start_controllers(find: FindTool, argo_cd: ArgoCd, directory: Path) -> None:
     kubeconfig = str(argo_cd.kubernetes.kubeconfig)
     argo_cd.processes.start(
         "kustomize-controller",
@@ -77,7 +77,7 @@ def _start_controllers(find: FindTool, argo_cd: ArgoCd, folder: Path) -> None:
             # Otherwise, it may answer a request with the previous revision from its cache.
             "--feature-gates=DirectSourceFetch=true",
         ],
-        {**GO_ENVIRONMENT, "KUBECONFIG": kubeconfig, "TMPDIR": str(folder / "tmp")},
+        {**GO_ENVIRONMENT, "KUBECONFIG": kubeconfig, "TMPDIR": str(directory / "tmp")},
     )
     # Argo CD deletes in the foreground, which only the garbage collector can finish.
     argo_cd.processes.start(

@@ -88,17 +88,17 @@ def read_content(item: Json) -> Json:
 class Run:
     """A scenario's repository, and what the controllers do with its two commits."""
 
-    folder: Path
+    directory: Path
     base: str
     head: str
     observation: Observation
 
 
 def run_scenario(controller: Controller, scenario: Scenario) -> Run:
-    folder = controller.repository
-    folder.mkdir()
-    run_git(folder, "init", "--initial-branch=main")
-    run_git(folder, "remote", "add", "origin", controller.url)
+    directory = controller.repository
+    directory.mkdir()
+    run_git(directory, "init", "--initial-branch=main")
+    run_git(directory, "remote", "add", "origin", controller.url)
     base = commit(controller, {**scenario.files, **scenario.earlier})
     controller.bootstrap()
     if scenario.earlier:
@@ -108,7 +108,7 @@ def run_scenario(controller: Controller, scenario: Scenario) -> Run:
     before = controller.objects.read_all()
     head = commit(controller, scenario.edits)
     errors = controller.deploy(head)
-    return Run(folder, base, head, Observation(before, controller.objects.read_all(), errors))
+    return Run(directory, base, head, Observation(before, controller.objects.read_all(), errors))
 
 
 def commit(controller: Controller, files: Files) -> str:
@@ -116,7 +116,7 @@ def commit(controller: Controller, files: Files) -> str:
     for template, content in files.items():
         name = template.replace(NS, namespace)
         if content is None:
-            (repository.folder / name).unlink()
+            (repository.directory / name).unlink()
         else:
             repository.write(name, str(content).replace(URL, controller.url).replace(NS, namespace))
     return repository.commit()
@@ -129,13 +129,13 @@ def runs(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Mapping[str, Future[Run]]]:
     """Start the selected scenarios, each in a namespace of its name."""
-    folder = tmp_path_factory.mktemp("conformance")
+    directory = tmp_path_factory.mktemp("conformance")
     selected = [
         str(item.callspec.params["name"])
         for item in request.session.items
         if isinstance(item, pytest.Function) and item.path == request.path
     ]
-    with start_servers(find_real_tool, folder) as servers:
+    with start_servers(find_real_tool, directory) as servers:
         pool = ThreadPoolExecutor(CONCURRENCY)
         futures = {}
         for name in selected:
@@ -173,7 +173,7 @@ async def test_the_controllers_do_what_the_plan_says(
     runs: Mapping[str, Future[Run]], settings: Settings, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     run = runs[name].result()
-    monkeypatch.chdir(run.folder)
+    monkeypatch.chdir(run.directory)
     options = LocalPlanOptions(None, run.base, run.head)
     report = await plan_locally(options, lambda *progress: None, settings)
 

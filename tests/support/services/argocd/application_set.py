@@ -1,4 +1,4 @@
-"""ApplicationSets with the generators for lists and git folders."""
+"""ApplicationSets with the generators for lists and git directories."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -36,9 +36,9 @@ def _generate_parameters(generator: Map, repositories: Mapping[str, Repository])
     yield from generator.get("list", {}).get("elements", ())
     if git := generator.get("git"):
         repository = repositories[git["repoURL"]]
-        for folder in repository.list_folders(git.get("revision", "")):
-            if any(fnmatchcase(folder, directory["path"]) for directory in git["directories"]):
-                yield {"path": {"path": folder, "basename": folder.rpartition("/")[2]}}
+        for directory in repository.list_directories(git.get("revision", "")):
+            if any(fnmatchcase(directory, entry["path"]) for entry in git["directories"]):
+                yield {"path": {"path": directory, "basename": directory.rpartition("/")[2]}}
 
 
 def _render_template(value: Any, parameters: Map) -> Any:

@@ -127,7 +127,7 @@ def list_sources(spec: Map) -> list[dict[str, Any]]:
 
 
 def detect_source_type(source: Mapping[str, Any], repositories: Mapping[str, Repository]) -> str:
-    """Return the type of a source by its fields, or else by the files in the folder."""
+    """Return the type of a source by its fields, or else by the files in the directory."""
     if source.get("chart"):
         return "Helm"
     for part in ("helm", "kustomize", "directory", "plugin"):

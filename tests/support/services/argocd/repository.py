@@ -1,4 +1,4 @@
-"""Repositories of the stand-in: commits with folders, each with a renderer."""
+"""Repositories of the stand-in: commits with directories, each with a renderer."""
 
 import hashlib
 import json
@@ -44,8 +44,8 @@ class Directory:
 
 
 @dataclass(frozen=True, slots=True)
-class _RenderedFolder:
-    """A folder that a function renders."""
+class _RenderedDirectory:
+    """A directory that a function renders."""
 
     make: Callable[[RenderInputs], Objects]
 
@@ -55,50 +55,50 @@ class _RenderedFolder:
 
 
 @dataclass(frozen=True, slots=True)
-class Chart(_RenderedFolder):
+class Chart(_RenderedDirectory):
     """A Helm chart. The function gets the name of the release, as templates do."""
 
     type = "Helm"
 
 
 @dataclass(frozen=True, slots=True)
-class Kustomization(_RenderedFolder):
-    """A folder with a kustomization."""
+class Kustomization(_RenderedDirectory):
+    """A directory with a kustomization."""
 
     type = "Kustomize"
 
 
 @dataclass(frozen=True, slots=True)
-class Plugin(_RenderedFolder):
-    """A folder for a config management plug-in, which can read `ARGOCD_APP_NAME`."""
+class Plugin(_RenderedDirectory):
+    """A directory for a config management plug-in, which can read `ARGOCD_APP_NAME`."""
 
     type = "Plugin"
 
 
 @dataclass(frozen=True, slots=True)
-class HelmFolder:
-    """A folder with a chart that the real helm renders."""
+class HelmDirectory:
+    """A directory with a chart that the real helm renders."""
 
     helm: Path
-    folder: Path
+    directory: Path
     type = "Helm"
 
     async def render(self, inputs: RenderInputs) -> Objects:
         """Run helm. Raises ValueError with its error message."""
-        with tempfile.TemporaryDirectory(prefix="foretell-fake-argocd-") as folder:
-            values = Path(folder) / "values.json"
+        with tempfile.TemporaryDirectory(prefix="foretell-fake-argocd-") as directory:
+            values = Path(directory) / "values.json"
             values.write_text(json.dumps(inputs.values))
-            argv = [str(self.helm), "template", inputs.name, str(self.folder), "--include-crds"]
+            argv = [str(self.helm), "template", inputs.name, str(self.directory), "--include-crds"]
             argv += [f"--namespace={inputs.namespace}", f"--values={values}"]
             limits = Limits(timedelta(minutes=1), 1024**3, 20 * 1024**2, network=False)
-            process = await run(argv, limits=limits, env={"HOME": folder})
+            process = await run(argv, limits=limits, env={"HOME": directory})
         if process.returncode != 0:
             raise ValueError(process.stderr.decode("utf-8", "replace"))
         documents = load_documents(process.stdout, source="helm")
         return [document.value for document in documents if document.value]
 
 
-Content = Directory | Chart | Kustomization | Plugin | HelmFolder
+Content = Directory | Chart | Kustomization | Plugin | HelmDirectory
 
 
 class Repository:
@@ -110,7 +110,7 @@ class Repository:
         self._commits: dict[str, Mapping[str, Content]] = {}
 
     def commit(self, branch: str, content: Mapping[str, Content]) -> str:
-        """Add a commit with these folders to the branch, and return its full hash."""
+        """Add a commit with these directories to the branch, and return its full hash."""
         seed = f"{self.url}\0{branch}\0{len(self._commits)}"
         sha = hashlib.sha1(seed.encode(), usedforsecurity=False).hexdigest()
         self._commits[sha] = content
@@ -132,12 +132,12 @@ class Repository:
             raise ValueError(f"unable to resolve '{revision}' to a commit SHA")
         return commit
 
-    def list_folders(self, revision: str) -> list[str]:
-        """Return the folders at a revision."""
+    def list_directories(self, revision: str) -> list[str]:
+        """Return the directories at a revision."""
         return sorted(self._commits[self.resolve(revision)])
 
     def get_content(self, revision: str, path: str) -> Content:
-        """Return the contents of a folder at a commit. Raises ValueError if it's missing."""
+        """Return the contents of a directory at a commit. Raises ValueError if it's missing."""
         commit = self._commits[revision]
         if path not in commit:
             raise ValueError(f"{path}: app path does not exist")

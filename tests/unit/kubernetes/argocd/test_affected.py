@@ -197,7 +197,7 @@ def test_no_application_is_affected_without_a_change() -> None:
         ("/joint", "plain/config.yaml", False),
     ],
 )
-def test_the_annotation_replaces_the_folder_of_a_source(
+def test_the_annotation_replaces_the_directory_of_a_source(
     paths: str, file: str, expected: bool
 ) -> None:
     assert is_affected(app(git_source("plain"), paths=paths), file) is expected
@@ -219,10 +219,10 @@ def test_a_chart_counts_even_if_the_annotation_leaves_it_out() -> None:
 
 
 def test_follows_symbolic_links() -> None:
-    links = {"plain/linked": "../files/x", "folder": "plain"}
+    links = {"plain/linked": "../files/x", "directory": "plain"}
     assert is_affected(app(git_source("plain")), "files/x", links=links)
-    assert is_affected(app(git_source("folder")), "plain/config.yaml", links=links)
-    assert is_affected(app(git_source("folder/deep")), "plain/deep/config.yaml", links=links)
+    assert is_affected(app(git_source("directory")), "plain/config.yaml", links=links)
+    assert is_affected(app(git_source("directory/deep")), "plain/deep/config.yaml", links=links)
     assert not is_affected(app(git_source("envs")), "files/x", links=links)
 
 

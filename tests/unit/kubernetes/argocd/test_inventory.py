@@ -53,7 +53,7 @@ def test_a_longer_path_is_another_repository() -> None:
     assert is_same_repository("group/shop/platform", "https://git.example.com/group/shop/platform")
 
 
-def test_a_local_folder_is_a_repository() -> None:
+def test_a_local_directory_is_a_repository() -> None:
     assert is_same_repository("file:///srv/git/platform", "file:///srv/git/platform")
     assert not is_same_repository("file:///srv/git/platform", "file:///srv/git/other")
 

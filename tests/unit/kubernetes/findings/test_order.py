@@ -75,7 +75,7 @@ def test_custom_resource_beside_the_release_of_its_operator() -> None:
 def test_custom_resource_beside_its_crd() -> None:
     assert check([], [CAGE, CRD], ReleaseObjects(FLUX)) == []
     assert check([], [CAGE, CRD], ReleaseObjects(HELM)) == BREAKS
-    assert check([], [CAGE, CRD], ReleaseObjects(HELM, crds_folder="name: cages.zoo.io")) == []
+    assert check([], [CAGE, CRD], ReleaseObjects(HELM, crds_directory="name: cages.zoo.io")) == []
 
 
 def test_hook_that_needs_a_new_key() -> None:

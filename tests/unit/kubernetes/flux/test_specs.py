@@ -164,7 +164,7 @@ def test_refuses_a_kustomization_as_flux_does(spec: dict[str, Any], message: str
     assert caught.type is AgentRejected
 
 
-def test_the_top_folder_has_the_url_of_its_source() -> None:
+def test_the_top_directory_has_the_url_of_its_source() -> None:
     deployer, *objects = parse(
         manifest("Kustomization", "web", sourceRef=SOURCE, path="./")
         + manifest("GitRepository", "flux-system", url=URL)

@@ -12,10 +12,10 @@ from foretell.model.result import Done, Impact, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 CRD = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"
-IN_CRDS_FOLDER = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.test}}\n---\n{CRD}"
-IN_CRDS_FOLDER += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
+IN_CRDS_DIRECTORY = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.test}}\n---\n{CRD}"
+IN_CRDS_DIRECTORY += "metadata: {name: b.test}\nspec: {scope: Namespaced}\n"
 IN_TEMPLATES = f"---\n# Source: web/templates/crds/c.yaml\n{CRD}metadata: {{name: c.test}}\n"
-CHART = f"{IN_CRDS_FOLDER}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
+CHART = f"{IN_CRDS_DIRECTORY}{IN_TEMPLATES}spec: {{scope: Namespaced}}\n"
 KEPT_CRD = ("kept", "Helm never deletes objects of crds/")
 KEPT_BY_POLICY = ("kept", "resource-policy: keep")
 
@@ -41,7 +41,7 @@ def summarize_changes(result: KindResult) -> dict[str, tuple[str, tuple[str, ...
     return {change.name: (str(change.action), change.tags) for change in result.resources}
 
 
-async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(tools: AgentTools) -> None:
+async def test_an_upgrade_does_not_apply_changes_in_the_crds_directory(tools: AgentTools) -> None:
     after = CHART.replace("scope: Namespaced", "scope: Cluster")
     assert summarize_changes(await compare(tools, make_render(CHART), make_render(after))) == {
         "b.test": ("modify", ("recreate: spec.scope", "not applied: Helm skips crds/")),
@@ -49,7 +49,7 @@ async def test_an_upgrade_does_not_apply_changes_in_the_crds_folder(tools: Agent
     }
 
 
-async def test_crds_of_the_folder_stay_when_the_release_is_removed(tools: AgentTools) -> None:
+async def test_crds_of_the_directory_stay_when_the_release_is_removed(tools: AgentTools) -> None:
     assert summarize_changes(await compare(tools, make_render(CHART), None)) == {
         "a.test": ("delete", KEPT_CRD),
         "b.test": ("delete", KEPT_CRD),
@@ -57,7 +57,7 @@ async def test_crds_of_the_folder_stay_when_the_release_is_removed(tools: AgentT
     }
 
 
-async def test_a_new_release_installs_the_crds_folder(tools: AgentTools) -> None:
+async def test_a_new_release_installs_the_crds_directory(tools: AgentTools) -> None:
     result = await compare(tools, None, make_render(CHART))
     assert set(summarize_changes(result).values()) == {("add", ("new target",))}
 
@@ -105,7 +105,7 @@ async def compare_sides(
     return await compare_target(tools, current, proposed, diff_config, context)
 
 
-async def test_a_crd_that_moves_to_the_crds_folder_is_deleted(tools: AgentTools) -> None:
+async def test_a_crd_that_moves_to_the_crds_directory_is_deleted(tools: AgentTools) -> None:
     moved = await compare_sides(
         tools,
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
@@ -247,7 +247,7 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
     assert any("refuses the upgrade" in warning for warning in moved.notes) is is_blocked
 
 
-async def test_a_crd_in_both_folders_belongs_to_the_release(tools: AgentTools) -> None:
+async def test_a_crd_in_both_directories_belongs_to_the_release(tools: AgentTools) -> None:
     copy = IN_TEMPLATES.replace("templates/", "")
     both = make_render(copy + IN_TEMPLATES)
     assert summarize_changes(await compare(tools, both, make_render(copy))) == {

@@ -13,13 +13,13 @@ from foretell.terraform.cloud import archive as archive_module
 from foretell.terraform.cloud.archive import TerraformIgnore, choose_archive_root, pack
 
 
-def write_files(folder: Path, *names: str, mode: int = 0o644) -> Path:
+def write_files(directory: Path, *names: str, mode: int = 0o644) -> Path:
     for name in names:
-        path = folder / name
+        path = directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"# {name}\n")
         path.chmod(mode)
-    return folder
+    return directory
 
 
 def read_entries(content: bytes) -> list[tarfile.TarInfo]:
@@ -27,11 +27,11 @@ def read_entries(content: bytes) -> list[tarfile.TarInfo]:
         return tar.getmembers()
 
 
-def list_packed_files(folder: Path, root: str = "") -> list[str]:
-    return [entry.name for entry in read_entries(pack(folder, root).content)]
+def list_packed_files(directory: Path, root: str = "") -> list[str]:
+    return [entry.name for entry in read_entries(pack(directory, root).content)]
 
 
-def test_equal_folders_give_equal_archives(tmp_path: Path) -> None:
+def test_equal_directories_give_equal_archives(tmp_path: Path) -> None:
     first = write_files(tmp_path / "one", "main.tf", "b/z.tf", "a.tf")
     second = write_files(tmp_path / "two", "a.tf", "b/z.tf", "main.tf")
     for path in second.rglob("*.tf"):
@@ -77,7 +77,7 @@ def test_downloaded_modules_are_uploaded(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("target", ["../outside.tf", "/etc/passwd", "a/../../outside.tf"])
-def test_a_link_out_of_the_folder_is_refused_by_name(tmp_path: Path, target: str) -> None:
+def test_a_link_out_of_the_directory_is_refused_by_name(tmp_path: Path, target: str) -> None:
     write_files(tmp_path, "outside.tf")
     root = write_files(tmp_path / "root", "main.tf", "a/x.tf")
     (root / "link.tf").symlink_to(target)
@@ -85,7 +85,7 @@ def test_a_link_out_of_the_folder_is_refused_by_name(tmp_path: Path, target: str
         pack(root, "")
 
 
-def test_a_folder_that_links_to_the_outside_is_refused(tmp_path: Path) -> None:
+def test_a_directory_that_links_to_the_outside_is_refused(tmp_path: Path) -> None:
     write_files(tmp_path / "modules", "m.tf")
     root = write_files(tmp_path / "root", "main.tf")
     (root / "modules").symlink_to("../modules")
@@ -110,7 +110,7 @@ def test_circular_links_are_refused(tmp_path: Path) -> None:
         pack(tmp_path, "")
 
 
-def test_a_folder_without_a_configuration_is_refused(tmp_path: Path) -> None:
+def test_a_directory_without_a_configuration_is_refused(tmp_path: Path) -> None:
     write_files(tmp_path, "docs/readme.md", "infra/main.tf", "infra/deep/readme.md")
     for root, module in (("docs", ""), ("", ""), ("", "infra/deep"), ("infra", "deep")):
         with pytest.raises(AgentRejected, match="no Terraform files"):
@@ -124,7 +124,7 @@ def test_a_path_out_of_the_repository_is_refused(tmp_path: Path) -> None:
     tree = write_files(tmp_path / "tree", "main.tf")
     with pytest.raises(AgentRejected, match="outside"):
         pack(tree, "..")
-    with pytest.raises(AgentRejected, match="no folder"):
+    with pytest.raises(AgentRejected, match="no directory"):
         pack(tree, "nowhere")
 
 

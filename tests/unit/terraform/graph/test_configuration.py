@@ -19,11 +19,11 @@ from foretell.terraform.graph.syntax import parse_expression
 
 
 def read(files: dict[str, str], **inputs: Any) -> StackInterface:
-    def read_folder(folder: str) -> dict[str, str]:
-        paths = (path for path in files if posixpath.dirname(path) == folder)
+    def read_directory(directory: str) -> dict[str, str]:
+        paths = (path for path in files if posixpath.dirname(path) == directory)
         return {posixpath.basename(path): files[path] for path in paths}
 
-    return read_interface(StackInputs("app", **inputs), read_folder)
+    return read_interface(StackInputs("app", **inputs), read_directory)
 
 
 def remote_state(key: str, more: str = "") -> str:

@@ -38,7 +38,7 @@ def join_target_revisions(sources: Sequence[ApplicationSource]) -> str:
 def infer_source_type(source: ApplicationSource, index: int, live_app: Application | None) -> str:
     """Return the type of a source, such as Helm, or "" if Argo CD has to detect it.
 
-    A source that doesn't declare a type inherits it from the live source in the same folder.
+    A source that doesn't declare a type inherits it from the live source in the same directory.
     """
     if source.declared_type:
         return source.declared_type

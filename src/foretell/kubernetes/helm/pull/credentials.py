@@ -108,8 +108,10 @@ def list_named_sources(root: Path) -> frozenset[str]:
 
 def _locate(variable: str, name: str) -> Path:
     default = Path.home() / ("Library/Preferences" if sys.platform == "darwin" else ".config")
-    folder = os.getenv("HELM_CONFIG_HOME") or Path(os.getenv("XDG_CONFIG_HOME") or default) / "helm"
-    return Path(os.getenv(variable) or Path(folder, name))
+    directory = (
+        os.getenv("HELM_CONFIG_HOME") or Path(os.getenv("XDG_CONFIG_HOME") or default) / "helm"
+    )
+    return Path(os.getenv(variable) or Path(directory, name))
 
 
 def _read_config(path: Path) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Start and stop one PostgreSQL cluster in one folder, which several processes share.
+"""Start and stop one PostgreSQL cluster in one directory, which several processes share.
 
 Two file locks coordinate the processes. The kernel releases both when their holder dies. Every
 process that uses the server holds a shared lock on `users.lock`. Hold `control.lock` when you call
@@ -120,7 +120,7 @@ class Cluster:
         return self.postgres_dir / "data"
 
     async def create(self) -> None:
-        """Create the data folder with `initdb`. Cleans up an interrupted attempt first."""
+        """Create the data directory with `initdb`. Cleans up an interrupted attempt first."""
         staging_dir = self.postgres_dir / "unfinished"
         shutil.rmtree(staging_dir, ignore_errors=True)
         staging_dir.mkdir(mode=0o700)
@@ -252,7 +252,7 @@ class Cluster:
     def _write_access_rules(self) -> None:
         """Write `pg_hba.conf` and `pg_ident.conf`.
 
-        They are kept outside the data folder, because that folder may belong to another user.
+        They are kept outside the data directory, because that directory may belong to another user.
         """
         for name, text in (("pg_hba.conf", format_hba()), ("pg_ident.conf", format_ident())):
             _write_file(self.postgres_dir / name, text, os.O_TRUNC | os.O_CREAT)
@@ -273,7 +273,7 @@ async def wait_until(condition: Callable[[], bool], seconds: float) -> None:
 
 
 def _write_file(path: Path, text: str, flags: int) -> None:
-    """Write without following links: the folder may belong to another user."""
+    """Write without following links: the directory may belong to another user."""
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_NOFOLLOW | flags, 0o600), "w") as file:
         file.write(text)
 
@@ -283,6 +283,6 @@ def _change_owner(path: Path, owner: Account | None) -> None:
     if owner is None:
         return
     os.chown(path, owner.uid, owner.gid)
-    for folder, folders, files in os.walk(path):
-        for name in (*folders, *files):
-            os.chown(Path(folder) / name, owner.uid, owner.gid, follow_symlinks=False)
+    for directory, directories, files in os.walk(path):
+        for name in (*directories, *files):
+            os.chown(Path(directory) / name, owner.uid, owner.gid, follow_symlinks=False)

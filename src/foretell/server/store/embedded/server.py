@@ -1,4 +1,4 @@
-"""Run the embedded PostgreSQL of a data folder."""
+"""Run the embedded PostgreSQL of a data directory."""
 
 import asyncio
 import os
@@ -37,11 +37,11 @@ _log = structlog.get_logger()
 
 
 class EmbeddedPostgres:
-    """A private server in `data_dir`, shared by all processes that use the same folder.
+    """A private server in `data_dir`, shared by all processes that use the same directory.
 
     The first process starts it, and the last one stops it. Within an `async with` block, a server
     that was killed is started again. It only listens on a Unix socket, and only the owner of the
-    folder can connect. `ephemeral` turns off durability, for tests. Raises Unavailable if the
+    directory can connect. `ephemeral` turns off durability, for tests. Raises Unavailable if the
     server can't run here.
     """
 
@@ -51,7 +51,7 @@ class EmbeddedPostgres:
         self._postgres_dir = data_dir.absolute() / "postgres"
         self._usage_lock: UsageLock | None = None
         self._cluster: Cluster | None = None
-        self._symlink_folder: tempfile.TemporaryDirectory[str] | None = None
+        self._symlink_directory: tempfile.TemporaryDirectory[str] | None = None
         self._watchdog: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> str:
@@ -89,13 +89,13 @@ class EmbeddedPostgres:
                 usage_lock.release()
         finally:
             self._usage_lock = None
-            if self._symlink_folder:
-                self._symlink_folder.cleanup()
-                self._symlink_folder = None
+            if self._symlink_directory:
+                self._symlink_directory.cleanup()
+                self._symlink_directory = None
 
     async def _start_or_reuse(self) -> None:
         bin_dir = binaries.find_bin_dir()
-        _create_folders(self._data_dir, self._postgres_dir)
+        _create_directories(self._data_dir, self._postgres_dir)
         account = choose_server_account()
         async with lock_server(self._postgres_dir):
             bin_dir = binaries.copy_if_inaccessible(bin_dir, self._postgres_dir, account)
@@ -117,14 +117,14 @@ class EmbeddedPostgres:
             await asyncio.sleep(WATCHDOG_SECONDS)
             if self._cluster.read_server_pid() is not None:
                 continue
-            _log.warning("database.gone", folder=str(self._postgres_dir))
+            _log.warning("database.gone", directory=str(self._postgres_dir))
             try:
                 async with lock_server(self._postgres_dir):
                     await self._start_and_wait(self._cluster)
             except (Unavailable, OSError) as error:
                 _log.warning("database.not_restarted", error=str(error))
             else:
-                _log.info("database.restarted", folder=str(self._postgres_dir))
+                _log.info("database.restarted", directory=str(self._postgres_dir))
 
     async def _start_and_wait(self, cluster: Cluster) -> None:
         """Start the server unless it's running, and wait until a connection succeeds.
@@ -148,54 +148,56 @@ class EmbeddedPostgres:
                     return
 
     def _make_dsn(self) -> str:
-        folder = quote(str(self._choose_socket_folder()), safe="")
-        return f"postgresql://{ROLE}@/{DATABASE}?host={folder}"
+        directory = quote(str(self._choose_socket_directory()), safe="")
+        return f"postgresql://{ROLE}@/{DATABASE}?host={directory}"
 
-    def _choose_socket_folder(self) -> Path:
-        """Return the folder of the socket: the data folder, or a short link to it.
+    def _choose_socket_directory(self) -> Path:
+        """Return the directory of the socket: the data directory, or a short link to it.
 
         A socket path is limited to about 100 bytes, and libpq would split it at a comma.
         """
         data = self._postgres_dir / "data"
         if len(os.fsencode(data / SOCKET_NAME)) <= SOCKET_PATH_BYTES and "," not in str(data):
             return data
-        if self._symlink_folder is None:
-            self._symlink_folder = tempfile.TemporaryDirectory(
+        if self._symlink_directory is None:
+            self._symlink_directory = tempfile.TemporaryDirectory(
                 prefix="foretell-", ignore_cleanup_errors=True
             )
-            (Path(self._symlink_folder.name) / "s").symlink_to(data)
-        return Path(self._symlink_folder.name) / "s"
+            (Path(self._symlink_directory.name) / "s").symlink_to(data)
+        return Path(self._symlink_directory.name) / "s"
 
 
-def _create_folders(data_dir: Path, postgres_dir: Path) -> None:
-    """Create the private folders. The server's account can enter them, but not list them.
+def _create_directories(data_dir: Path, postgres_dir: Path) -> None:
+    """Create the private directories. The server's account can enter them, but not list them.
 
     Raises Unavailable if that account can't reach `postgres_dir`.
     """
     account = choose_server_account()
-    for folder in (data_dir, postgres_dir):
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        is_private = folder.stat().st_mode & 0o077 == 0 and folder.stat().st_uid == os.geteuid()
+    for directory in (data_dir, postgres_dir):
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        is_private = (
+            directory.stat().st_mode & 0o077 == 0 and directory.stat().st_uid == os.geteuid()
+        )
         if account and is_private:
-            os.chown(folder, -1, account.gid)
-            folder.chmod(0o710)
-    inaccessible_folder = account and binaries.find_inaccessible_folder(postgres_dir, account)
-    if inaccessible_folder:
+            os.chown(directory, -1, account.gid)
+            directory.chmod(0o710)
+    inaccessible_directory = account and binaries.find_inaccessible_directory(postgres_dir, account)
+    if inaccessible_directory:
         raise Unavailable(
             "The embedded database runs as a separate user, because it can't run as root. "
-            f"That user can't access {inaccessible_folder}, a parent folder of {postgres_dir}. "
-            "Choose a data folder that other users can access, such as /var/lib/foretell; "
+            f"That user can't access {inaccessible_directory}, a parent of {postgres_dir}. "
+            "Choose a data directory that other users can access, such as /var/lib/foretell; "
             f"or {USE_EXTERNAL_DATABASE}."
         )
 
 
 def _check_version(cluster: Cluster) -> None:
-    """Raise Unavailable if another major version of PostgreSQL created the data folder."""
+    """Raise Unavailable if another major version of PostgreSQL created the data directory."""
     cluster_version = (cluster.pgdata / "PG_VERSION").read_text().strip()
     installed_version = binaries.get_major_version()
     if cluster_version != installed_version:
         raise Unavailable(
             f"The embedded database in {cluster.postgres_dir} was created by PostgreSQL "
             f"{cluster_version}, but this installation has {installed_version}. Dump it with the "
-            f"old version and restore it into an empty folder; or {USE_EXTERNAL_DATABASE}."
+            f"old version and restore it into an empty directory; or {USE_EXTERNAL_DATABASE}."
         )

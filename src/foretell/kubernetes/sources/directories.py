@@ -1,4 +1,4 @@
-"""Find the manifests in a folder."""
+"""Find the manifests in a directory."""
 
 import os
 import posixpath
@@ -14,10 +14,10 @@ from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import FluxCheck, Folder, ProblemScope, RenderProblem
+from foretell.kubernetes.sources.specs import Directory, FluxCheck, ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
-from foretell.system.tree import is_empty_folder, join_without_links, safe_join
+from foretell.system.tree import is_empty_directory, join_without_links, safe_join
 from foretell.text.nested import get_map
 from foretell.text.yaml import LoadedDocument, load_plain_documents
 
@@ -31,8 +31,8 @@ class RepositoryReader:
     """Reads a repository's files, and limits their number and total size.
 
     `root` must be a resolved path, without symbolic links. If `reads` is for that root, it gets
-    each path that the result depends on. Resolve a folder before you look into it in any other way.
-    With `artifact`, it reads as Flux does, and sees only the files that Flux sees.
+    each path that the result depends on. Resolve a directory before you look into it in any other
+    way. With `artifact`, it reads as Flux does, and sees only the files that Flux sees.
     """
 
     root: Path
@@ -51,13 +51,13 @@ class RepositoryReader:
         self.problems.append(replace(problem, scope=ProblemScope.BUILD))
         self.record_possible_inputs(source)
 
-    def record_submodule(self, folder: Path) -> None:
-        """Record a problem for an empty folder, which a checkout has in place of a submodule."""
-        message = f"{self.relative_path(folder)} is empty: submodules aren't read"
-        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), folder)
+    def record_submodule(self, directory: Path) -> None:
+        """Record a problem for an empty directory, which a checkout has in place of a submodule."""
+        message = f"{self.relative_path(directory)} is empty: submodules aren't read"
+        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), directory)
 
     def record_exclusion(self, path: Path) -> None:
-        """Record that the deployer's settings leave a file or a folder out on purpose."""
+        """Record that the deployer's settings leave a file or a directory out on purpose."""
         if self.reads and self.reads.root == self.root:
             self.reads.excluded.add(self.relative_path(path))
 
@@ -75,15 +75,15 @@ class RepositoryReader:
         """Return the real path, which may not exist. Raises AgentRejected if it's outside."""
         if (path := self._real_paths.get(name)) is None:
             if self.reads and self.reads.root == self.root:
-                # Whatever the caller finds in a folder, it reads next. So that is recorded too.
+                # Whatever the caller finds in a directory, it reads next. So that is recorded too.
                 self.reads.searched.add(self.reads.add(name) or "")
             path = join_without_links(self.root, name) or safe_join(self.root, name)
             self._real_paths[name] = self._real_paths[self.relative_path(path)] = path
         return path
 
-    def resolve(self, folder: Path, relative: str) -> Path:
+    def resolve(self, directory: Path, relative: str) -> Path:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
-        name = self._join(folder, relative)
+        name = self._join(directory, relative)
         path = self.find(name)
         if name in self._resolved:
             return path
@@ -108,19 +108,19 @@ class RepositoryReader:
 
     def reject_submodule(self, missing: Path) -> None:
         """Raise NotRenderable if a path is in a submodule that the deployer checks out."""
-        folder = next(parent for parent in missing.parents if parent.exists())
+        directory = next(parent for parent in missing.parents if parent.exists())
         has_submodules = self.artifact is None or self.artifact.settings.has_submodules
-        if has_submodules and folder != self.root and is_empty_folder(folder):
+        if has_submodules and directory != self.root and is_empty_directory(directory):
             message = f"{self.relative_path(missing)} is in a submodule: submodules aren't read"
             raise NotRenderable(message, Reason.MISSING_SOURCE)
 
-    def exists(self, folder: Path, relative: str) -> bool:
+    def exists(self, directory: Path, relative: str) -> bool:
         """Return whether `resolve` finds a path. Raises AgentRejected if it's outside."""
-        path = self.find(name := self._join(folder, relative))
+        path = self.find(name := self._join(directory, relative))
         return path.exists() and self._is_in_artifact(name, path)
 
-    def _join(self, folder: Path, relative: str) -> str:
-        return os.path.join(self.relative_path(folder), relative).removeprefix("./")
+    def _join(self, directory: Path, relative: str) -> str:
+        return os.path.join(self.relative_path(directory), relative).removeprefix("./")
 
     def _is_in_artifact(self, name: str, path: Path) -> bool:
         if self.artifact is None:
@@ -128,19 +128,21 @@ class RepositoryReader:
         real_name = self.relative_path(path)
         return real_name == posixpath.normpath(name) and self.artifact.has(real_name)
 
-    def find_kustomization(self, folder: Path) -> Path | None:
-        """Return the kustomization file of a folder. Raises AgentRejected if it has several."""
-        names = [name for name in KUSTOMIZATION_FILES if os.path.lexists(folder / name)]
-        names = [name for name in names if not self.artifact or self.exists(folder, name)]
+    def find_kustomization(self, directory: Path) -> Path | None:
+        """Return the kustomization file of a directory. Raises AgentRejected if it has several."""
+        names = [name for name in KUSTOMIZATION_FILES if os.path.lexists(directory / name)]
+        names = [name for name in names if not self.artifact or self.exists(directory, name)]
         if len(names) > 1:
-            raise AgentRejected(f"folder {folder.name} has several kustomization files: keep one")
-        return folder / names[0] if names else None
+            raise AgentRejected(
+                f"directory {directory.name} has several kustomization files: keep one"
+            )
+        return directory / names[0] if names else None
 
     def read(self, path: Path) -> bytes:
         """Return the content of a file."""
         path = self.resolve(self.root, self.relative_path(path))
         if not path.is_file():
-            raise AgentRejected(f"{self.relative_path(path)} is a folder: expected a file")
+            raise AgentRejected(f"{self.relative_path(path)} is a directory: expected a file")
         self.consume_quota(path.stat().st_size)
         return path.read_bytes()
 
@@ -158,24 +160,24 @@ class RepositoryReader:
         if self.usage["bytes"] > MAX_CHART_BYTES or self.usage["files"] > _MAX_FILES:
             raise AgentRejected(
                 f"cannot read more than {_MAX_FILES:,} files or {MAX_CHART_BYTES // 1024**2} MB: "
-                "plan a smaller folder"
+                "plan a smaller directory"
             )
 
     def list_resources(
-        self, base: Path, folder: Folder, subfolder: Path = Path()
+        self, base: Path, directory: Directory, subdirectory: Path = Path()
     ) -> Iterator[Path]:
-        """Yield the files with manifests and the folders with a kustomization.
+        """Yield the files with manifests and the directories with a kustomization.
 
-        `base` is the directory to search, and `folder` has the options, such as `exclude`. Records
-        a render problem for each empty folder, chart, link to a folder and Jsonnet file, unless
-        Flux reads it.
+        `base` is the directory to search, and `directory` has the options, such as `exclude`.
+        Records a render problem for each empty directory, chart, link to a directory and Jsonnet
+        file, unless Flux reads it.
         """
-        paths = sorted((base / subfolder).iterdir())
+        paths = sorted((base / subdirectory).iterdir())
         if not paths and (self.artifact is None or self.artifact.settings.has_submodules):
-            self.record_submodule(base / subfolder)
+            self.record_submodule(base / subdirectory)
         for path in paths:
-            name = subfolder / path.name
-            if path.name == ".git" or _matches_any(name, folder.exclude):
+            name = subdirectory / path.name
+            if path.name == ".git" or _matches_any(name, directory.exclude):
                 self.record_exclusion(path)
                 continue
             if path.is_symlink() and self.artifact:
@@ -183,15 +185,15 @@ class RepositoryReader:
             if path.is_symlink():
                 self.resolve(path.parent, path.name)
             if path.is_dir():
-                yield from self._list_subfolder(base, folder, name)
+                yield from self._list_subdirectory(base, directory, name)
             elif (
                 self._is_applied_by_flux(path)
                 if self.artifact
-                else self._has_manifests(path, folder)
+                else self._has_manifests(path, directory)
             ):
                 yield path
 
-    def _list_subfolder(self, base: Path, folder: Folder, name: Path) -> Iterator[Path]:
+    def _list_subdirectory(self, base: Path, directory: Directory, name: Path) -> Iterator[Path]:
         path = base / name
         if self.find_kustomization(path):
             yield path
@@ -199,9 +201,9 @@ class RepositoryReader:
             reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
             self.record_problem(RenderProblem(reason), path)
         else:
-            yield from self.list_resources(base, folder, name)
+            yield from self.list_resources(base, directory, name)
 
-    def _has_manifests(self, path: Path, folder: Folder) -> bool:
+    def _has_manifests(self, path: Path, directory: Directory) -> bool:
         """Return whether the file has Kubernetes objects to deploy.
 
         Records a render problem for Jsonnet and for an unreadable file, because kubectl applies the
@@ -224,7 +226,7 @@ class RepositoryReader:
         except InvalidRequest as error:
             problem = RenderProblem(error.message, is_error=True)
         self.skip_file(
-            problem, path, content, is_standalone=not (problem.is_error or folder.overrides)
+            problem, path, content, is_standalone=not (problem.is_error or directory.overrides)
         )
         return False
 
@@ -290,6 +292,6 @@ def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:
     return any(fnmatchcase(name.as_posix(), pattern) for pattern in patterns)
 
 
-def is_chart(folder: Path) -> bool:
-    """Return whether the folder has a Chart.yaml."""
-    return os.path.lexists(folder / "Chart.yaml")
+def is_chart(directory: Path) -> bool:
+    """Return whether the directory has a Chart.yaml."""
+    return os.path.lexists(directory / "Chart.yaml")

@@ -1,0 +1,17 @@
+"""The digests of files are part of plan hashes, so they must never change."""
+
+import hashlib
+from pathlib import Path
+
+from foretell.terraform.stack import digest_entry
+
+
+def test_the_digests_of_earlier_versions_stay_valid(tmp_path: Path) -> None:
+    (tmp_path / "file").touch(mode=0o600)
+    (tmp_path / "script").touch(mode=0o700)
+    (tmp_path / "link").symlink_to("file")
+    empty = hashlib.sha256().hexdigest()
+
+    digests = [digest_entry(tmp_path / name) for name in (".", "file", "script", "link")]
+
+    assert digests == ["folder", f"file {empty}", f"program {empty}", "link to file"]
