@@ -37,7 +37,7 @@ _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
 
 @lru_cache(maxsize=1)
 def read_layout(files: RepositoryFiles) -> "RepositoryLayout":
-    """Return the layout of these files. Discovery and the search for lone sources share it."""
+    """Return the layout of these files. Discovery and the fallback renderer share it."""
     return RepositoryLayout(files)
 
 

@@ -23,16 +23,16 @@ from foretell.model.result import Evidence, ResourceChange, SourceUse
 from foretell.reasons import Reason
 
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {
-    Evidence: {"lacks_only_deployers": "lacks_only_owners", "diagnostics": "doubts"},
-    SourceUse: {"deployer": "owner", "diagnostic": "obstacle"},
-    Diagnostic: {"suggestion": "answer", "is_preexisting": "is_standing"},
-    ResourceChange: {"deployer": "owner"},
-    TargetNames: {"destination": "place"},
     Assumption: {"suggestion": "answer"},
-    RepositoryRecord: {"ambiguities": "questions", "suggestions": "answers"},
-    Finding: {"validator": "judge"},
+    Diagnostic: {"suggestion": "answer", "is_preexisting": "is_standing"},
     DispatchContext: {"application": "part", "applications": "parts"},
+    Evidence: {"lacks_only_deployers": "lacks_only_owners", "diagnostics": "doubts"},
+    Finding: {"validator": "judge"},
+    RepositoryRecord: {"ambiguities": "questions", "suggestions": "answers"},
+    ResourceChange: {"deployer": "owner"},
     Side: {"checkout": "source"},
+    SourceUse: {"deployer": "owner", "diagnostic": "obstacle"},
+    TargetNames: {"destination": "place"},
 }
 """For each dataclass, maps the name of a renamed field to its key in the database."""
 
