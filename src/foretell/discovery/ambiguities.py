@@ -9,7 +9,7 @@ from foretell.discovery.suggestions import Suggestion
 class Ambiguity:
     """A guess, which matters to a commit that changes one of `paths`.
 
-    `suggestion` would settle it. An ambiguity about a `source` ends with any line for that path.
+    `suggestion` would resolve it. If it's about a `source`, so does any line for that path.
     """
 
     text: str

@@ -72,9 +72,9 @@ class StandaloneSource:
 class StandaloneSources:
     """What to render on its own.
 
-    `inventories` has the inventory items for each revision, and `assumptions` an
-    entry for each of their resources, by identifier. `unlisted` are the files in a kustomization's
-    directory that no kustomization lists.
+    `inventories` has the inventory items for each revision, and `assumptions` an entry for each of
+    their resources, by identifier. `unlisted` are the files in a kustomization's directory that no
+    kustomization lists.
     """
 
     inventories: Sequence[DiscoveredItems]

@@ -103,7 +103,7 @@ def discover(
 
     targets = _keep_names_of_moved_targets([*targets, *_build_stacks(stacks)], files, graph)
     targets = _name_targets(_share_cluster_secrets(targets, graph.layout, graph), name)
-    targets = _mark_ownerless(targets, graph, settings)
+    targets = _mark_without_deployer(targets, graph, settings)
 
     ambiguities = []
     removed = _ask_about_removed(targets, files)
@@ -477,7 +477,7 @@ def _share_cluster_secrets(
     ]
 
 
-def _mark_ownerless(
+def _mark_without_deployer(
     targets: Sequence[DiscoveredTarget], graph: SourceGraph, settings: DiscoveryModel
 ) -> list[DiscoveredTarget]:
     """Set `lacks_deployer`, and leave out what a deployer that is switched off would deploy.

@@ -108,7 +108,10 @@ def _read_unit_once(tree: _Tree, directory: str) -> Unit | None:
 
 
 def _list_revisions(directory: str, files: RepositoryFiles) -> set[int]:
-    """A directory that only becomes or stops being a unit stays the same target, so it's kept."""
+    """Return the revisions in which the directory is a stack.
+
+    A directory that only becomes or stops being a unit is the same target, and isn't destroyed.
+    """
     suffixes = (*UNIT_FILES, ".tf") if _has_state(directory, files) else UNIT_FILES
     paths = (path for path in files.list_children(directory) if path.endswith(suffixes))
     return {position for path in paths for position in files.list_revisions(path)}

@@ -100,8 +100,8 @@ class TargetBuilder:
         """Return the selected targets, followed by those that only the base revision has."""
         head = self._head.select_targets(self._plan.request)
         base = self._base.select_targets(self._plan.request) if self._base else {}
-        # Don't report an application in a cluster as removed if only the base
-        # lists it. Its objects then appear in the cluster's target.
+        # Don't report an application in a cluster as removed if only the base lists it.
+        # Its objects then appear in the cluster's target.
         base = {key: target for key, target in base.items() if key in head or not target.parent_key}
         clusters = self._build_clusters_with_applications(head)
         others = (
@@ -353,7 +353,7 @@ def _check_application(application: Target, parent: Target | None, base: Target 
         raise InvalidRequest(
             f"{subject} is a part of {application.resource.metadata[PART_OF]!r}, but that resource "
             f"either isn't a target of this deployment in {application.environment.name}, or is "
-            f"itself an application ({PART_OF})"
+            f"itself part of another resource ({PART_OF})"
         )
     if base and not base.parent_key:
         raise InvalidRequest(

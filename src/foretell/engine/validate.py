@@ -68,7 +68,7 @@ class PolicyGate:
         done: Done | FinalStatus,
         applications: Sequence[PlannedApplication],
     ) -> tuple[tuple[Verdict, ...], list[PlannedApplication]]:
-        """Return the verdicts on `done` and on each application. They share their policies."""
+        """Return the verdicts on `done` and on each application. All have the same policies."""
         if isinstance(done, FinalStatus):
             return await self._evaluate_unplanned(policies, context, done), []
         slots = asyncio.Semaphore(_MAX_APPLICATION_EVALUATIONS)

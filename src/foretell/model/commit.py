@@ -92,7 +92,7 @@ def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]
 class InventorySuggestions:
     """The YAML that resolves a report's diagnostics and ambiguities, for the inventory at `path`.
 
-    Unless it `is_needed`, it only ends notes.
+    Unless it `is_needed`, it only removes notes.
     """
 
     path: str

@@ -59,7 +59,7 @@ class Diagnostic:
     subject: str = ""
     is_preexisting: bool = False
     suggestion: str = field(default="", compare=False)
-    """The settings that would end it, from `make_suggestion`, or "" if none can."""
+    """The settings that would resolve it, from `make_suggestion`, or "" if none can."""
     is_certain: bool = field(default=False, compare=False)
     """For a new error: whether no deployer could avoid it."""
 

@@ -98,9 +98,11 @@ READ_DURING_APPLY = "read during the apply"
 VALUES = Kind("values")
 """The kind of Helm values. They count as a change only if the objects may change too."""
 UNRENDERED = Kind("unrendered")
-"""The kind of an extra result that is added if there are render problems. It lets rules detect
-render problems even if the main result has changes, and so isn't unknown. Its diff shows the
-changed input files."""
+"""The kind of an extra result that is added if there are render problems.
+
+It lets rules detect them even if the main result has changes, and so isn't unknown. Its diff shows
+the changed input files.
+"""
 
 
 def format_object_title(kind: str, namespace: str, name: str) -> str:
@@ -465,8 +467,8 @@ class Done(Evidence):
     """A finished agent's results, one for each kind, with the fields of `Evidence`.
 
     `applications` has the outcomes of a cluster's applications, by name. Each becomes a target of
-    the plan, and the other fields then cover only what belongs to no application. An application
-    has no applications.
+    the plan, and the other fields then cover only what belongs to no application. These outcomes
+    have no nested `applications`.
     """
 
     results: tuple[KindResult, ...]

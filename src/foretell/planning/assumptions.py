@@ -318,7 +318,7 @@ class FallbackRenderer:
             yield make_suggestion(**declare_path(glob.escape(path), []))
 
     def _join_neighbors(self, paths: Sequence[str]) -> Sequence[str]:
-        """Return the common directory of many files, unless it has something deployed."""
+        """Return the common directory of many files, unless it has a known deployed path."""
         directory = posixpath.commonpath(paths) if len(paths) > _MAX_SINGLE_FILES else ""
         deployed = [path for path, _ in (self.change.proposals or {}).values()]
         deployed += [file.path for file in self.files if not file.is_unread]

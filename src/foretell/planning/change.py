@@ -32,11 +32,10 @@ class PlannedChange:
     differs. They are relative to the repository, and may not exist. `warnings` are about the
     inventory of a pull request, for the log.
 
-    `discovery` and `compare` are
-    the base's settings. `inventory_changes` are those of `CommitReport`. `ambiguities`,
-    `assumptions`, `proposals` and `guessed_defaults` are those of `RevisionInventories`.
-    If a pull request changes the policies, `head_policies` has those that apply after its merge.
-    `approvers` has a pull request's approver rules from both revisions.
+    `discovery` and `compare` are the base's settings. `inventory_changes` are those of
+    `CommitReport`. `ambiguities`, `assumptions`, `proposals` and `guessed_defaults` are those of
+    `RevisionInventories`. If a pull request changes the policies, `head_policies` has those that
+    apply after its merge. `approvers` has a pull request's approver rules from both revisions.
     """
 
     base: Checkout

@@ -14,7 +14,7 @@ _MAX_BASELINES = 4
 def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinations) -> str:
     """Return words to follow "compared with", such as `the deployed version 1.8.2`, or "".
 
-    If the targets run different versions, each has its places.
+    If the targets run different versions, each is listed with its destinations.
     """
     targets_by_name = defaultdict[tuple[Baseline, str], list[TargetRollup]](list)
     for rollup in targets:

@@ -235,7 +235,7 @@ class Destinations:
         """Return the application of a changed object. `name` is that of its target."""
         if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
-        # A part that is named after its namespace often has several releases.
+        # An application that is named after its namespace often has several releases.
         if _is_application(rollup) and not is_collection(name) and name != change.namespace:
             return name
         deployer_kind, _, deployer_name = change.deployer.partition("/")

@@ -103,7 +103,7 @@ def record_invocation(plan_id: PlanId, target: str, agent_type: str, final: Fina
 
 
 def record_github_failure(error: ForetellError) -> None:
-    """Count a call that GitHub has refused or hasn't resolved."""
+    """Count a call that GitHub has refused or hasn't answered."""
     reasons = [name for kind, name in _GITHUB_REASONS.items() if isinstance(error, kind)]
     _GITHUB_FAILURES.labels(reasons[0] if reasons else _OTHER).inc()
 

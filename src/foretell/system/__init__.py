@@ -1,4 +1,4 @@
-"""What Foretell needs from the machine: processes, sandbox, tools, HTTP, git and settings.
+"""Operating system access: processes, sandbox, tools, HTTP, git and settings.
 
 Much of what Foretell runs and reads comes from a pull request, so this package puts limits on it.
 Its modules are mostly independent. Start reading at `process.py`, which runs every third-party

@@ -246,7 +246,7 @@ class CheckoutProvider:
             return path.resolve()
         raise AgentRejected(
             f"reading {path} is not allowed: a server reads only the directories that "
-            "FORETELL_CHART_ROOTS names. Add it there, or set repoURL to a git repository"
+            "FORETELL_CHART_ROOTS names. List it there, or set repoURL to a git repository"
         )
 
 

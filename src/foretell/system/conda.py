@@ -80,9 +80,8 @@ class Channel:
         """Return the URL of a file in a platform's directory, such as `osx-arm64`."""
         if "://" in self.location:
             return f"{self.location.rstrip('/')}/{platform}/{file}"
-        if not _NAME.fullmatch(
-            self.location
-        ):  # or a mirror's credentials would go to the public server
+        if not _NAME.fullmatch(self.location):
+            # Otherwise, a mirror's credentials would go to the public server.
             raise Unavailable(_INVALID_CHANNEL)
         # The library resolves only packages, and all files of a platform are in one directory.
         qualifiers = {"channel": self.location, "subdir": platform}

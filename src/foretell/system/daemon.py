@@ -60,7 +60,7 @@ def spawn(
     """Start a server, and append its output to `log`.
 
     The server gets only the environment variables in `env`. It runs in its own session, so Ctrl-C
-    in the terminal doesn't stop it. Raises OSError if the tool can't be started, or can't run as
+    in the terminal doesn't stop it. Raises OSError if the server can't be started, or can't run as
     `account`.
     """
     with log.open("ab") as out:

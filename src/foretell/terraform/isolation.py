@@ -54,7 +54,10 @@ async def can_isolate() -> bool:
 
 
 def list_git_directories(*directories: Path) -> tuple[Path, ...]:
-    """Return the git directories around these. A checkout leaves a token in their configs."""
+    """Return the git directories around `directories`.
+
+    A checkout leaves a token in the configs there.
+    """
     paths = {
         parent / ".git" for directory in directories for parent in (directory, *directory.parents)
     }
@@ -115,7 +118,7 @@ def confine_apply(confinement: Confinement, state_directory: Path | None) -> Con
 
 
 def create_state_directory(directory: Path, confinement: Confinement | None) -> bool:
-    """Create the directory that a backend names, unless it's private or for tools."""
+    """Create the directory that a backend names, unless it's private or for executables."""
     if is_inside_any(directory, [*(confinement.hidden if confinement else ()), *_list_tools()]):
         return False
     with suppress(OSError):  # Terraform says that it's missing

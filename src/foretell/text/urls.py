@@ -18,7 +18,7 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 
 """The supported schemes and their default ports. A `file://` URL is parsed as a path."""
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
-"""Matches remotes such as `ext::COMMAND`, for which git runs a tool (gitremote-helpers(7))."""
+"""Matches remotes such as `ext::COMMAND`, for which git runs a command (gitremote-helpers(7))."""
 _SSH_WITHOUT_COLON: Final = re.compile(r"\w[\w.-]*@[\w.-]+/")
 _INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
 _INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")

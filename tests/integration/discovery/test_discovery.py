@@ -127,7 +127,7 @@ def test_values_files_are_environments(discover: Discover, pattern: str) -> None
         ("prod", ("dev", "prod-eu"), True, True),
     ],
 )
-def test_whether_values_are_shared_is_an_ambiguity_until_it_is_answered(
+def test_whether_values_are_shared_is_an_ambiguity_until_it_is_resolved(
     discover: Discover, name: str, others: tuple[str, str], answer: bool | None, is_shared: bool
 ) -> None:
     file, last = f"web/values-{name}.yaml", others[-1]
@@ -495,7 +495,7 @@ def test_only_its_own_kind_or_type_makes_a_component_or_a_library(discover: Disc
     assert list_paths(discover(files)) == ["dapr", "web"]
 
 
-def test_jsonnet_tools_with_kubernetes_objects_are_targets(discover: Discover) -> None:
+def test_jsonnet_programs_with_kubernetes_objects_are_targets(discover: Discover) -> None:
     files = {
         **CHART,
         "chartfile.yaml": "",

@@ -181,7 +181,7 @@ def test_a_glob_of_the_base_gives_credentials_to_a_new_directory(
     assert bool(read_guesses(inventories.head)["new/prod"].ambiguity) is is_denied
 
 
-def test_an_ambiguity_shows_the_line_that_answers_it(discover: Discover) -> None:
+def test_an_ambiguity_shows_the_line_that_resolves_it(discover: Discover) -> None:
     code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
     files = {"db/main.tf": code, "foretell.yaml": GUESSES_WITH_ROLE}
     text = join_ambiguities(discover(files, {"db/new.tf": "# new"}))

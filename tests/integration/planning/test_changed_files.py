@@ -42,7 +42,7 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     assert "1 changed file: 1 not deployment input" in output
 
 
-def test_each_file_has_a_coverage(capsys: pytest.CaptureFixture[str]) -> None:
+def test_coverage_is_computed_for_each_file(capsys: pytest.CaptureFixture[str]) -> None:
     Path("web/service.yaml").write_text(SERVICE % "shop")
     Path("api/service.yaml").write_text(SERVICE % "gateway")
     Path("foretell.yaml").write_text(FILES["foretell.yaml"] + "# a comment\n")

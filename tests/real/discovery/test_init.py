@@ -27,7 +27,7 @@ def plan(capsys, *options: str) -> str:
     return capsys.readouterr().out
 
 
-def test_init_writes_ambiguities_that_can_be_answered_by_removing_comment_signs(capsys) -> None:
+def test_init_writes_ambiguities_that_can_be_resolved_by_removing_comment_signs(capsys) -> None:
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
     commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, tag="first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
@@ -92,7 +92,7 @@ def test_init_fails_if_the_inventory_exists_or_nothing_is_found(capsys) -> None:
 
 
 @pytest.mark.parametrize("url", [URL, "git@git.example.test/acme/fleet"])
-def test_a_chart_of_applications_is_followed_with_one_row_for_each(url: str, capsys) -> None:
+def test_a_chart_of_applications_is_followed_with_one_target_for_each(url: str, capsys) -> None:
     source = "{source: {repoURL: '{{ .Values.repoURL }}', path: %s}}"
     text = manifest("Application", "%s").replace("{}", source)
     files = {
@@ -116,7 +116,7 @@ def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:
     assert "+  replicas: 2" in plan(capsys, "--local", "--base=HEAD^", "--head=HEAD")
 
 
-def test_editing_the_rows_neither_hides_nor_invents_a_change(capsys) -> None:
+def test_editing_the_listed_applications_neither_hides_nor_invents_a_change(capsys) -> None:
     def make_inventory(*names: str, label: str = "foretell/part-of") -> Files:
         resources = [
             {"identifier": name, "metadata": {} if name == "eu" else {label: "eu"}}

@@ -31,7 +31,7 @@ def list_rows(done: Done) -> dict[str, object]:
     }
 
 
-async def test_new_removed_and_renamed_applications_have_rows(planner: Planner) -> None:
+async def test_new_removed_and_renamed_applications_are_targets(planner: Planner) -> None:
     files = WEB | {name: manifest("Service", name[:3]) for name in ("old/a.yaml", "new/a.yaml")}
     files[ROOT] = application("web") + application("old", path="old")
     edits = {ROOT: application("shop") + application("new", path="new"), **SCALED}
@@ -55,7 +55,7 @@ async def test_equal_names_are_told_apart(planner: Planner) -> None:
     }
 
 
-async def test_a_broken_or_unrenderable_application_affects_only_its_row(planner: Planner) -> None:
+async def test_a_broken_or_unrenderable_application_affects_only_itself(planner: Planner) -> None:
     files = WEB | {
         ROOT: application("apps", path="apps") + application("team", path="team"),
         "apps/a.yaml": application("web") + application("x", path="x", plugin={}),
@@ -74,7 +74,7 @@ async def test_a_broken_or_unrenderable_application_affects_only_its_row(planner
     }
 
 
-async def test_secrets_of_other_rows_are_masked(planner: Planner) -> None:
+async def test_secrets_of_other_applications_are_masked(planner: Planner) -> None:
     root = application("web") + application("db", path="db")
     copy = manifest("ConfigMap", "notes", data={"a": CANARY})
     edits = {ROOT: root + copy, "base/a.yaml": copy, "db/a.yaml": SECRET}
@@ -83,7 +83,7 @@ async def test_secrets_of_other_rows_are_masked(planner: Planner) -> None:
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_row_does_not_parse_the_objects_of_other_rows(
+async def test_an_application_does_not_parse_the_objects_of_others(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     related: list[str] = []

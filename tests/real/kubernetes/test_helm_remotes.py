@@ -269,7 +269,7 @@ async def test_a_missing_release_is_a_new_target(
 
 
 @pytest.mark.parametrize(("reference", "key"), [("EXEC", "exec"), ("FILES", "tokenFile")])
-async def test_a_kubeconfig_that_runs_tools_or_reads_files_is_refused(
+async def test_a_kubeconfig_that_runs_commands_or_reads_files_is_refused(
     tools: AgentTools, archive: Path, reference: str, key: str
 ) -> None:
     with pytest.raises(AgentRejected, match=key):

@@ -322,7 +322,7 @@ def test_a_refused_name_is_explained_without_a_regular_expression(validate: Vali
     assert "must start and end with an alphanumeric character (kube-apiserver" in finding.message
 
 
-def test_a_placeholder_is_not_evaluated(validate: Validate) -> None:
+def test_a_placeholder_is_not_validated(validate: Validate) -> None:
     after, placeholders = [web(imagePullPolicy="c3RhbmQ=")], frozenset({"c3RhbmQ="})
     validate.expect([web()], after, ["note unresolved"], placeholders=placeholders)
 

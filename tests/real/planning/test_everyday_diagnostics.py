@@ -121,7 +121,7 @@ async def test_a_malformed_values_file_does_not_hide_other_releases(shop: Shop, 
     assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
 
 
-async def test_a_broken_helmfile_does_not_diagnostic_an_update_of_flux(shop: Shop) -> None:
+async def test_a_broken_helmfile_adds_no_diagnostic_to_an_update_of_flux(shop: Shop) -> None:
     bootstrap = {
         "bootstrap/helmfile.yaml": (
             "bases: [https://bases.example.com/defaults.yaml]\n"
@@ -260,7 +260,7 @@ async def test_a_repair_renders_again(shop: Shop) -> None:
     assert "unknown" not in run.comment.lower()
 
 
-async def test_a_random_name_of_a_test_is_no_diagnostic(shop: Shop) -> None:
+async def test_a_random_name_of_a_test_causes_no_diagnostic(shop: Shop) -> None:
     pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: test-{{ randAlpha 5 | lower }}\n"
     test = {"templates/test.yaml": pod + "  annotations: {helm.sh/hook: test}\n"}
     after = {**APPS, "web": App({"tag": "1.0.0", "metrics": {"interval": "5s"}})}

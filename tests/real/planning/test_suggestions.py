@@ -204,7 +204,7 @@ async def test_not_deployed_never_hides_what_a_deployer_reads(shop: Shop) -> Non
     assert (await plan(shop, argo(), {MANIFEST: BLUE}, "apps: []")).changes
 
 
-async def test_a_pull_request_cannot_suggestion_for_itself(shop: Shop) -> None:
+async def test_a_pull_request_cannot_mark_its_own_change_as_not_deployed(shop: Shop) -> None:
     edits = {MANIFEST: BLUE, "foretell.yaml": "discovery: {apps: {paths: {apps: []}}}"}
     assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
 

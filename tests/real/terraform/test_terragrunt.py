@@ -254,7 +254,7 @@ inputs = {{ note = local.stored }}
     assert units.plan()["dev/dns"]["hasChanges"] is False
 
 
-def test_a_tool_of_a_unit_cannot_make_foretell_write_elsewhere(
+def test_a_command_of_a_unit_cannot_make_foretell_write_elsewhere(
     units: Units, tmp_path: Path
 ) -> None:
     victim = tmp_path / "cache/programs/victim"

@@ -106,7 +106,7 @@ def test_a_template_that_handles_missing_keys_has_no_warning(template: str) -> N
     assert list_warnings(("version.tag", template)) == []
 
 
-def test_a_policy_that_selects_only_a_part_is_a_warning() -> None:
+def test_a_policy_that_selects_only_an_application_is_a_warning() -> None:
     policy = POLICY.replace('environment.name == "production"', 'resource.name == "db"')
     resource = "resources:\n  - {identifier: db, metadata: {stage: production, %s: eu-1}}\n"
     for key, is_unused in (("other", False), ("foretell/part-of", True)):
@@ -118,4 +118,4 @@ def test_a_policy_that_selects_only_a_part_is_a_warning() -> None:
 def test_part_of_must_name_a_top_level_resource(parent: str, count: int) -> None:
     resource = "resources:\n  - {identifier: db, metadata: {foretell/part-of: %s}}\n"
     warnings = list_warnings(("resources:\n", resource % parent))
-    assert sum("is itself a part" in warning for warning in warnings) == count
+    assert sum("has that label too" in warning for warning in warnings) == count

@@ -276,7 +276,7 @@ def _name_variant(names: PathNames, variant: StackVariant, *, is_only_variant: b
 
 
 def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
-    """Flag it if a directory such as `staging/db` gets the files or workspace of `prod`."""
+    """Add an ambiguity if, for example, `staging/db` gets the files or workspace of `prod`."""
     directory_stage = rank_stage(names.environment)
     if directory_stage is None:
         return variant

@@ -1,4 +1,4 @@
-"""Guess whether a file that no target reads is deployment input. By default, it is."""
+"""Guess whether a file that no target reads is deployment input. If unsure, it is."""
 
 import posixpath
 import re

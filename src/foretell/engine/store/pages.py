@@ -51,7 +51,10 @@ class PageTx(Protocol):
     async def save_review(
         self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
     ) -> None:
-        """Set a change group's "Reviewed" mark. Deletes the deployment's marks after 90 days."""
+        """Set or remove a change group's "Reviewed" mark.
+
+        Also deletes the deployment's marks that are older than 90 days.
+        """
 
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()

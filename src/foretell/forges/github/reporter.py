@@ -378,8 +378,12 @@ class _PlanWriter:
             prefix, [rollup for rollup, _ in groups], deployment if other_deployment_count else ""
         )
         return [
-            (make_external_id(report, rollup, request), name, _make_check(report, rollup, parts))
-            for name, (rollup, parts) in zip(check_names, groups, strict=True)
+            (
+                make_external_id(report, rollup, request),
+                name,
+                _make_check(report, rollup, applications),
+            )
+            for name, (rollup, applications) in zip(check_names, groups, strict=True)
         ]
 
     async def _renew_lease(self) -> bool:
@@ -389,12 +393,12 @@ class _PlanWriter:
 
 
 def _make_check(
-    report: PlanReport, rollup: TargetRollup, parts: Sequence[TargetRollup]
+    report: PlanReport, rollup: TargetRollup, applications: Sequence[TargetRollup]
 ) -> CheckContent:
-    """Return a target's check. It covers the target's parts, so that a rule can require it."""
-    if not parts:
+    """Return a target's check. It covers its applications, so that a rule can require it."""
+    if not applications:
         return make_target_check(report, rollup)
-    targets = (rollup, *parts)
+    targets = (rollup, *applications)
     status = PlanStatus.COMPLETED if rollup.settled else report.status
     return make_plan_check(
         replace(report, status=status, targets=targets, summary=summarize(targets))

@@ -134,7 +134,7 @@ def _find_invalid_parents(parsed: ParsedInventory) -> Iterator[Problem]:
     for source, item_path, resource in parsed.resources:
         parent = resource.metadata.get(PART_OF)
         if parent and str(parent) not in top_level:
-            message = f"resource {parent!r} doesn't exist or is itself a part, so plans will fail"
+            message = f"resource {parent!r} doesn't exist or has that label too, so plans will fail"
             yield source.make_problem((*item_path, "metadata", PART_OF), message)
 
 

@@ -60,7 +60,7 @@ class StepContext:
 
 
 def map_together(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
-    """Like `map`, but collect the requests for all items, so that they're resolved at once."""
+    """Like `map`, but collect the requests for all items, so that they're answered at once."""
     results, requests = [], list[StepRequest]()
     for item in items:
         try:

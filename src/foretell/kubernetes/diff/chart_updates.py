@@ -65,9 +65,8 @@ def assess_chart_updates(
         for old, new in zip(before, release.charts, strict=False):
             if diagnostics := tuple(_diagnose_ci_values(old, new, own_changes)):
                 updates.append(ChartUpdates(is_fully_shown=False, diagnostics=diagnostics))
-            elif (
-                release.has_other_changes
-            ):  # the diff lacks the objects that other applications show
+            elif release.has_other_changes:
+                # The diff lacks the objects that other applications show.
                 updates.append(ChartUpdates(_changes_only_versions(old, new)))
             elif (
                 lacks_values

@@ -123,7 +123,10 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True)
 class ClusterObject:
-    """One version of an object, equal to its other one. A related object has no `application`."""
+    """One version of an object. It compares equal to the object's other version.
+
+    An object of a related source has no `application`.
+    """
 
     identity: Identity
     value: KubeObject = field(repr=False, compare=False)

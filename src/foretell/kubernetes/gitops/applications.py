@@ -207,7 +207,7 @@ def list_releases(
 def _list_application_names(
     item: RenderedObject, application_names: Mapping[str, str]
 ) -> list[str]:
-    """Return the names of the applications from the cluster's down to the object's own."""
+    """Return the names of the applications from `NO_APPLICATION` down to the object's own."""
     is_application = (item.group, item.kind) in _APPLICATION_TYPES
     titles = (*item.deployers, item.title) if is_application else item.deployers
     return [
@@ -219,7 +219,10 @@ def _list_application_names(
 def _index_applications(
     applications: Iterable[ApplicationObjects], *, with_deployers: bool
 ) -> Mapping[str, list[ApplicationObjects]]:
-    """Map each title to the applications with that object, or optionally with one it deploys."""
+    """Map each title to the applications that contain that object.
+
+    With `with_deployers`, also include the applications with an object that it deploys.
+    """
     applications_by_title = defaultdict(list)
     for application in applications:
         titles = (

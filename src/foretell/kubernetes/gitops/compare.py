@@ -206,10 +206,9 @@ class ApplicationComparer:
         application_objects: dict[str, list[KubeObject]] = {}
         parents = set[str]()
         for application in applications:
-            parents |= (
-                application.deployers - application.titles
-            )  # the deployers that another application shows
-            if application.name != NO_APPLICATION:  # all other applications are nested in it
+            # These deployers belong to another application.
+            parents |= application.deployers - application.titles
+            if application.name != NO_APPLICATION:  # every application is nested in that group
                 own: list[RenderedObject] = []
                 for side in application.sides:
                     own += [*side.objects, *side.second_render]
@@ -467,9 +466,8 @@ class ApplicationComparer:
                 for problem in pair.problems
                 if problem.lacks_objects or problem.has_placeholder
             }
-            if (
-                "" in unreadable
-            ):  # a render problem doesn't name its file, so any file may be behind it
+            if "" in unreadable:
+                # A render problem doesn't name its file, so any file may be behind it.
                 files |= pair.changed_files
             else:  # the other files are shown as objects
                 files |= pair.changed_files & unreadable

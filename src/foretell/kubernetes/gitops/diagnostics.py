@@ -139,7 +139,7 @@ def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
 
 
 def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
-    """A pre-existing render problem isn't the change's fault, but may still hide its effect."""
+    """A render problem on both sides isn't the change's fault, but may still hide its effect."""
     if pair.after is None:
         return
     title, new_problems = pair.source.title, list_new_problems(pair, change.pairs)

@@ -207,7 +207,10 @@ class SourcePairs:
 
 
 def sort_renders(renders: Iterable[Render]) -> list[Render]:
-    """Sort by deployer. The last definition of an object wins, so the walk's order can't count."""
+    """Sort by deployer.
+
+    The last definition of an object wins, so the walk's order must not count.
+    """
     return sorted(renders, key=lambda item: (len(item.source.deployers), item.source.deployers))
 
 

@@ -83,7 +83,7 @@ def list_uses(
 
 
 def list_idle_uses(pairs: SourcePairs, config: DirectoryConfig, mask: Mask) -> Iterator[SourceUse]:
-    """Yield each other branch or tag that a deployer tracks, and the files that it excludes."""
+    """Yield the other branches and tags that deployers track, and the files that they exclude."""
     revisions = set()
     for render in pairs.sides[-1]:
         locations, _ = _locate(render.source)
@@ -99,7 +99,10 @@ def list_idle_uses(pairs: SourcePairs, config: DirectoryConfig, mask: Mask) -> I
 def lacks_only_deployers(
     application: ApplicationObjects, diagnostics: Sequence[Diagnostic]
 ) -> bool:
-    """Return whether it's unknown only because deployers can't be followed, on either side."""
+    """Return whether an application is unknown only because deployers can't be followed.
+
+    The deployers of both sides count.
+    """
     blocked = set()
     for pair in application.pairs:
         differs = list_own_problems(pair.before, pair.after) or list_own_problems(

@@ -233,7 +233,10 @@ class RepositoryReader:
     def skip_file(
         self, problem: RenderProblem, path: Path, content: bytes, *, is_standalone: bool
     ) -> None:
-        """Record an unreadable file. If it `is_standalone`, no other file affects it."""
+        """Record the render problem of an unreadable file.
+
+        If it `is_standalone`, no other file affects it.
+        """
         scope = (
             ProblemScope.FILE if is_standalone and not path.is_symlink() else ProblemScope.SOURCE
         )

@@ -67,7 +67,7 @@ def split_off_malformed_documents(
 
 
 def add_hidden_deployers(problem: RenderProblem, text: str) -> RenderProblem:
-    """Return the problem with the Flux and Argo CD objects that a malformed text seems to have.
+    """Return `problem` plus the Flux and Argo CD objects that a malformed text seems to have.
 
     What these deploy can change although the text doesn't.
     """

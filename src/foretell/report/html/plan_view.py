@@ -226,7 +226,9 @@ class ObjectRow(NamedTuple):
 
 
 class TargetsView:
-    """A page's change groups, targets and objects. Unaffected targets disappear when a plan ends.
+    """A page's change groups, targets and objects.
+
+    Unaffected targets lose their table row when a plan ends.
 
     `new_ids` are the targets whose result has changed since the pull request's previous push.
     """

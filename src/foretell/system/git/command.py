@@ -130,7 +130,7 @@ async def run_git(
     limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
-    # Local commands must not fetch: a partial clone could run a tool named in its git config.
+    # Local commands must not fetch: a partial clone could run a command named in its git config.
     protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
     try:
         with explain_tools("to fetch a repository" if remote else "to read the revisions"):

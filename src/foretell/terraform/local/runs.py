@@ -247,7 +247,7 @@ class StackRunner:
         settings, names = self.tools.settings, get_name_patterns(context.compare)
         confine: Callable[[Path, Path], Confinement] | None = None
         if await self.can_isolate():
-            # A writable home directory has files that this user's other tools run.
+            # A writable home directory has files that this user's other programs run.
             named = variables if settings.trusted else {**variables, "HOME": ""}
             private = *settings.private_paths, *prepared.secret_files
             source = context.side.checkout

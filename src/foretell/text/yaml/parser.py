@@ -48,7 +48,7 @@ MAX_DUPLICATE_KEYS = 100
 """The number of repeated keys that are reported for one document."""
 
 
-class Ambiguity(NamedTuple):
+class AmbiguousConstruct(NamedTuple):
     """A construct that YAML libraries read differently, such as "a tag"."""
 
     construct: str
@@ -69,7 +69,7 @@ class ParsedDocument(NamedTuple):
     value: Any
     line: int
     duplicate_keys: tuple[DuplicateKey, ...] = ()
-    ambiguity: Ambiguity | None = None
+    ambiguity: AmbiguousConstruct | None = None
     is_portable: bool = True
 
 
@@ -230,7 +230,7 @@ class _DocumentBuilder:
         self._alias_nodes = 0
         self._root: Any = None
         self.duplicate_keys: list[DuplicateKey] = []
-        self.ambiguity: Ambiguity | None = None
+        self.ambiguity: AmbiguousConstruct | None = None
         self.is_portable = True
 
     def build(self, parser: Any) -> Any:
@@ -252,7 +252,7 @@ class _DocumentBuilder:
                 self._end_collection()
 
     def _record_ambiguity(self, construct: str, line: int) -> None:
-        self.ambiguity = self.ambiguity or Ambiguity(construct, line)
+        self.ambiguity = self.ambiguity or AmbiguousConstruct(construct, line)
 
     def _start_collection(self, event: Any, value: Any) -> None:
         """Start a mapping or list. `value` is the empty dict or list to fill."""

@@ -20,7 +20,7 @@ from foretell.errors import InvalidRequest
 from foretell.text.yaml.parser import (
     LITERAL_MERGE_KEY,
     MAX_DUPLICATE_KEYS,
-    Ambiguity,
+    AmbiguousConstruct,
     DuplicateKey,
     ParsedDocument,
     ParseError,
@@ -62,7 +62,7 @@ class LoadedDocument:
     line: int
     text: str = ""
     duplicate_keys: tuple[DuplicateKey, ...] = ()
-    ambiguity: Ambiguity | None = None
+    ambiguity: AmbiguousConstruct | None = None
     is_portable: bool = True
 
 
@@ -247,7 +247,7 @@ def _parse_json(text: str, start: int, limits: YamlLimits) -> list[ParsedDocumen
             ) from None
         paths = _find_duplicate_keys(value) if objects_with_duplicates else ()
         duplicates = tuple(DuplicateKey(path, line) for path in islice(paths, MAX_DUPLICATE_KEYS))
-        ambiguity = Ambiguity(LITERAL_MERGE_KEY, line) if merge_keys else None
+        ambiguity = AmbiguousConstruct(LITERAL_MERGE_KEY, line) if merge_keys else None
         is_portable = not (duplicates or documents)
         documents.append(ParsedDocument(sanitized, line, duplicates, ambiguity, is_portable))
         whitespace = _WHITESPACE.match(text, end)

@@ -156,7 +156,7 @@ async def test_a_credential_helper_gets_a_token(
     assert server.url.endswith((tmp_path / "asked").read_text())
 
 
-async def test_a_credentials_goes_only_to_its_own_server(
+async def test_credentials_go_only_to_their_own_server(
     tools, server: Server, other: Server, tmp_path: Path
 ) -> None:
     log_in(tmp_path, server)
@@ -173,7 +173,7 @@ async def test_a_credentials_goes_only_to_its_own_server(
 
 
 @both_protocols
-async def test_in_a_pipeline_a_credentials_serves_only_what_the_base_names(
+async def test_in_a_pipeline_credentials_serve_only_what_the_base_names(
     tools, server: Server, tmp_path: Path, is_oci: bool
 ) -> None:
     log_in(tmp_path, server)

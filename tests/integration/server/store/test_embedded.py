@@ -261,7 +261,7 @@ async def test_a_cluster_of_another_version_is_not_changed(used_directory: Path)
         await EmbeddedPostgres(used_directory, ephemeral=True).start()
 
 
-async def test_missing_tools_for_this_platform_are_an_error_with_a_solution(
+async def test_missing_binaries_for_this_platform_are_an_error_with_a_solution(
     monkeypatch: pytest.MonkeyPatch, directory: Path
 ) -> None:
     monkeypatch.setattr(binaries, "PACKAGE", "no_such_package")
