@@ -36,11 +36,9 @@ class InventoryLocator:
     Attributes:
         paths: The candidates in order of preference, relative to the repository. A path with one
             of the `DEFAULT_NAMES` also stands for the other name in the same directory.
-        is_explicit: Whether the user has passed the path. If so, it wins over the other name.
     """
 
     paths: tuple[Path, ...] = (Path(DEFAULT_FILE),)
-    is_explicit: bool = False
 
     def narrow(self, *checkouts: Path) -> Self:
         """Keep only the first candidate that exists, trying the checkouts in order.
@@ -71,20 +69,22 @@ class InventoryLocator:
     def list_warnings(self, checkout: Path) -> list[str]:
         """Return a warning if the checkout uses the former name, unless the user has passed it."""
         path = self.find_relative(checkout)
-        if path is None or path.name != OLD_FILE or (self.is_explicit and path in self.paths):
+        if path is None or path.name != OLD_FILE or path in self.paths:
             return []
         return [f"the name {path} is deprecated: rename it to {path.with_name(DEFAULT_FILE)}"]
 
     def _resolve_name(self, checkout: Path, path: Path) -> Path | None:
-        exists = os.path.exists(checkout / path)
-        if path.name not in DEFAULT_NAMES or (exists and self.is_explicit):
-            return path if exists else None
+        if path.name not in DEFAULT_NAMES:
+            return path if os.path.exists(checkout / path) else None
 
         new_path = path.with_name(DEFAULT_FILE)
         old_path = path.with_name(OLD_FILE)
         has_new = os.path.exists(checkout / new_path)
         if not _has_inventory_at(checkout, old_path):
             return new_path if has_new else None
+
+        # This also applies to `--file`. Otherwise, a pull request could add a file under the other
+        # name, which CODEOWNERS doesn't protect, and replace the rules with it.
         if has_new:
             raise InvalidRequest(
                 f"both {new_path} and {old_path} configure Foretell: move the settings of "
@@ -125,4 +125,12 @@ def _is_inventory_format(text: str) -> bool:
         return True
     if not isinstance(content, dict):
         return False
-    return any(get_close_matches(str(key), _KEYS, cutoff=_TYPO_SIMILARITY) for key in content)
+    return any(_is_inventory_key(str(key), value) for key, value in content.items())
+
+
+def _is_inventory_key(key: str, value: object) -> bool:
+    if key in _KEYS:
+        return True
+
+    is_ansible_group = isinstance(value, dict) and ("hosts" in value or "children" in value)
+    return not is_ansible_group and bool(get_close_matches(key, _KEYS, cutoff=_TYPO_SIMILARITY))

@@ -163,7 +163,7 @@ def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, Inv
     top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
     relative_path = typed.relative_to(top) if top else path.relative_to(root)
     if file:
-        return root, InventoryLocator((relative_path,), is_explicit=True)
+        return root, InventoryLocator((relative_path,))
     return root, InventoryLocator((relative_path, Path(DEFAULT_FILE)))
 
 

@@ -18,7 +18,8 @@ from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
-from foretell.inventory.locator import InventoryLocator
+from foretell.inventory.load.schema import DEFAULT_FILE
+from foretell.inventory.locator import OLD_FILE, InventoryLocator
 from foretell.model.context import Checkout, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
@@ -187,8 +188,9 @@ class PullRequestSteps:
             ]
             changes = await self._checkouts.compare(*fetched)
         origin = self._find_origin(plan, settings)
-        # Not explicit, because older deployments have stored the former default as their setting.
-        locator = InventoryLocator((Path(settings.inventory),))
+        # Older deployments have stored the former default, and should get its warning too.
+        path = DEFAULT_FILE if settings.inventory == OLD_FILE else settings.inventory
+        locator = InventoryLocator((Path(path),))
         files = PullRequestFiles(*revisions, changes, origin, locator)
         with reject_expensive_input("finding the deployments of the repository"):
             return await self._tools.isolation.run(read_pull_request, files)

@@ -38,6 +38,7 @@ def test_the_old_name_is_found_with_a_warning(tmp_path: Path, text: str) -> None
         "all:\n  hosts: {db: {}}\n  vars: {resources: 1}",
         "all:\n  vars:\n    password: !vault x",
         "kind: Service\n---\nkind: Pod\nspec:\n  resources: {}",
+        "workspaces: {hosts: {db: {}}}",
         "- apples",
     ],
 )
@@ -50,15 +51,16 @@ def test_the_file_of_another_tool_is_ignored(tmp_path: Path, text: str) -> None:
 
 
 @pytest.mark.parametrize("name", [NEW, OLD])
-def test_both_names_are_an_error_unless_one_is_passed(tmp_path: Path, name: str) -> None:
+def test_both_names_are_an_error_even_if_one_is_passed(tmp_path: Path, name: str) -> None:
     write_files(tmp_path, {OLD: SETTINGS, NEW: SETTINGS})
 
     with pytest.raises(InvalidRequest, match="both"):
         InventoryLocator((Path(name),)).find(tmp_path)
 
-    explicit = InventoryLocator((Path(name),), is_explicit=True)
-    assert explicit.find(tmp_path) == tmp_path / name
-    assert not explicit.list_warnings(tmp_path)
+
+def test_passing_the_old_name_causes_no_warning(tmp_path: Path) -> None:
+    write_files(tmp_path, {OLD: SETTINGS})
+    assert not InventoryLocator((Path(OLD),)).list_warnings(tmp_path)
 
 
 @pytest.mark.usefixtures("repository")

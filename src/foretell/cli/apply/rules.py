@@ -95,7 +95,7 @@ class StackRules:
 def make_locator(root: Path, file: Path | None) -> InventoryLocator:
     """Look for the inventory at `file`, or else at the top and then in the current directory."""
     if file:
-        return InventoryLocator((file.resolve().relative_to(root),), is_explicit=True)
+        return InventoryLocator((file.resolve().relative_to(root),))
 
     paths = [Path(DEFAULT_FILE)]
     if Path.cwd().is_relative_to(root):
