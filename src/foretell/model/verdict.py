@@ -190,7 +190,7 @@ def build_rule_input(
     side = context.side
     return {
         **{kind: _document_to_dict(document) for kind, document in kinds.items()},
-        "findings": [asdict(item) | {"severity": item.severity.value} for item in findings],
+        "findings": [_finding_to_dict(finding) for finding in findings],
         "agent_type": context.agent.type,
         "deployment": dict(side.deployment),
         "environment": dict(side.environment),
@@ -198,6 +198,11 @@ def build_rule_input(
         "proposed_version": context.proposed.version.to_dict() if context.proposed else None,
         "current_version": context.current_version.to_dict() if context.current_version else None,
     }
+
+
+def _finding_to_dict(finding: Finding) -> dict[str, Any]:
+    # Without the former key of `validator`, a rule that reads it would silently stop denying.
+    return asdict(finding) | {"severity": finding.severity.value, "judge": finding.validator}
 
 
 def _document_to_dict(document: KindDocument) -> dict[str, Any]:
