@@ -12,13 +12,15 @@ from typing import Any, Final
 
 LIBRARY_LOG: Final = logging.getLogger("foretell")
 """Gets the log of a quiet plan. It shows nothing unless the program has set up `logging`."""
-LIBRARY_LOG.addHandler(logging.NullHandler())
+_NULL_HANDLER: Final = logging.NullHandler()
 IS_QUIET: Final = ContextVar("is_quiet", default=False)
 
 
 @contextmanager
 def keep_quiet() -> Iterator[None]:
     """Send the log of this block, and of the tasks that it starts, to `LIBRARY_LOG`."""
+    # Added at import, it would also hide the warnings that a command logs while it reads settings.
+    LIBRARY_LOG.addHandler(_NULL_HANDLER)
     token = IS_QUIET.set(True)
     try:
         yield

@@ -163,3 +163,17 @@ def test_the_help_starts_with_pull_requests_and_hides_the_runner(capsys) -> None
     text = capsys.readouterr().out
     assert "pull request" in text.splitlines()[2]
     assert "runner" not in text
+
+
+@pytest.mark.slow
+def test_a_command_prints_the_warnings_about_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FORETELL_DOWNLOAD_PROGRAMS", "false")
+    monkeypatch.setenv("FORETELL_PROT", "80")
+    code = "from foretell.cli.app import main; main(['agents'])"
+
+    process = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True
+    )
+
+    assert "use FORETELL_DOWNLOAD_TOOLS" in process.stderr
+    assert "did you mean FORETELL_PORT" in process.stderr
