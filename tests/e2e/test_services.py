@@ -90,7 +90,7 @@ def plan_target(installation: Installation, *options: str, **settings: str) -> d
     """Run `foretell plan` and return its only target."""
     result = installation.run("plan", *options, "--output", "json", **settings)
     assert result.returncode == 0, result.stderr
-    (target,) = json.loads(result.stdout)["targets"]
+    (target,) = json.loads(result.stdout)["plans"][0]["targets"]
     return dict(target)
 
 
