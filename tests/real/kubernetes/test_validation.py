@@ -313,7 +313,7 @@ def test_deployer_decides_about_an_unknown_field(
 
 
 def test_a_newer_cluster_may_know_the_field(validate: Validate) -> None:
-    expected = ["note Your cluster is newer", "note because kube-apiserver 1.34.3 evaluated"]
+    expected = ["note Your cluster is newer", "note because kube-apiserver 1.34.3 validated"]
     validate.expect([web()], [web(prots=[1])], expected, kube_version="1.99.0")
 
 
