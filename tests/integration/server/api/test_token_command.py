@@ -54,3 +54,12 @@ def test_an_unknown_workspace_lists_the_existing_ones() -> None:
 def test_an_invalid_token_id_names_the_command_that_lists_them() -> None:
     with pytest.raises(InvalidRequest, match="foretell token list"):
         run("revoke", "nope")
+
+
+@pytest.mark.parametrize("option", ["--expires-in=30m", "--expires-in-days=7"])
+def test_both_spellings_give_a_token_an_expiry(option: str) -> None:
+    result = CliRunner().invoke(app, ["create", "ci", "--role=admin", option])
+
+    assert result.exit_code == 0
+    assert ("use --expires-in 7d" in result.stderr) == ("days" in option)
+    assert "never" not in run("list")
