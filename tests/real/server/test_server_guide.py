@@ -81,7 +81,7 @@ class Shop:
 async def shop(database: str, tmp_path: Path, real_tool, monkeypatch) -> AsyncIterator[Shop]:
     files = {
         "charts/web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
-        "inventory.yaml": INVENTORY,
+        "workspace.yaml": INVENTORY,
         **make_template("theme", "red"),
     }
     branches = Branches(

@@ -108,7 +108,7 @@ def diff(
 ) -> None:
     """Show what applying the files would change on a server.
 
-    Example:  foretell inventory diff inventory.yaml --server https://foretell.example.com
+    Example:  foretell inventory diff workspace.yaml --server https://foretell.example.com
     """
     _send_inventory(files, Server(server, token), dry_run=True)
 
@@ -129,7 +129,7 @@ def apply(
 
     Items that aren't in the files are deleted.
 
-    Example:  foretell inventory apply inventory.yaml --create-workspace
+    Example:  foretell inventory apply workspace.yaml --create-workspace
     """
     _send_inventory(files, Server(server, token), dry_run=False, create_workspace=create_workspace)
 
