@@ -21,7 +21,7 @@ from pathlib import Path
 import httpx
 
 from bench import Line
-from foretell.engine.progress import make_first_report_job, make_progress_job
+from foretell.engine.plans.progress import make_first_report_job, make_progress_job
 from foretell.forges.github.auth import AppAuth
 from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions

@@ -26,7 +26,7 @@ from foretell.discovery.revisions import (
 )
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
-from foretell.engine.validate import PolicyGate
+from foretell.engine.outcomes.rules import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator

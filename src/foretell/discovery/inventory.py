@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.engine.authority import has_own_credentials
+from foretell.engine.targets.authority import has_own_credentials
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.context import merge_config

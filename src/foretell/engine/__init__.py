@@ -1,9 +1,15 @@
-"""The steps of a plan.
+"""Run a plan: find its targets, call an agent for each, and evaluate the results.
 
-    [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
+The engine contains nothing about Kubernetes, Terraform or PostgreSQL. It works through two
+interfaces, `agent/` and `store/`, and has two entry points that share the same functions:
 
-Only the webhook's plans start at `pull_request`. Only the plan of a whole repository has
-`conclude`, for which `planning/server.py` does the work. Each step saves its result and enqueues
-the next one. Every step can run twice, even in parallel. `in_memory.py` runs a plan with the same
-functions, but without a store and a queue, so start reading there.
+    in_memory.py  runs a whole plan in one process. `local.py` sets up its agents
+    steps/        runs a plan on a server, as a chain of jobs in a queue
+
+Start reading at `in_memory.py`, which shows the whole sequence. The other packages are its stages:
+
+    targets/      builds the input of each agent call from the inventory
+    outcomes/     turns an agent's response into results and verdicts
+    coverage/     checks that some target has read each changed file
+    plans/        reads and updates stored plans, for several steps
 """

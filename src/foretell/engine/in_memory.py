@@ -11,9 +11,12 @@ from datetime import timedelta
 from functools import partial
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.evaluation import evaluate_response
-from foretell.engine.fan_out import build_targets
-from foretell.engine.invoke import Requeue, abandon_invocation, run_attempt
+from foretell.engine.outcomes.evaluation import evaluate_response
+from foretell.engine.outcomes.rules import PolicyGate, apply_policies
+from foretell.engine.steps.fan_out import build_targets
+from foretell.engine.steps.invoke import Requeue, abandon_invocation, run_attempt
+from foretell.engine.steps.submit import Submission, make_plan
+from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep_agents
 from foretell.engine.store.rows import (
     FinalStatus,
     PlanInputs,
@@ -21,9 +24,6 @@ from foretell.engine.store.rows import (
     PlannedInvocation,
     PlannedTarget,
 )
-from foretell.engine.submit import Submission, make_plan
-from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.validate import PolicyGate, apply_policies
 from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver

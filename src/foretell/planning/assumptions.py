@@ -2,7 +2,8 @@
 
 An assumed render can show a change, but proves nothing: see docs/adr/0041-render-on-assumption.md.
 There are four attempts. Each assumes more than the one before, and gets only the files that are
-still left. This module chooses what to plan and which targets to show. `engine/assumptions.py` has
+still left. This module chooses what to plan and which targets to show.
+`engine/outcomes/assumptions.py` has
 what an assumption does to a target's verdicts.
 
 A *deployer* is the Flux or Argo CD object that deploys a directory or a chart.
@@ -27,8 +28,8 @@ from foretell.discovery.standalone import (
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
-from foretell.engine.assumptions import confirm_sources, describe_sources
 from foretell.engine.coverage.inputs import InputType
+from foretell.engine.outcomes.assumptions import confirm_sources, describe_sources
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel

@@ -35,7 +35,7 @@ async def plan_commit(
     # 1. Plan each target that the inventory lists, or that discovery has found. An agent renders
     # and compares both sides, and says which changed files the target reads. For Flux and Argo CD,
     # that's `ManifestsAgent` in `kubernetes/gitops/`. For Terraform, see `terraform/local/`.
-    # `engine/evaluation.py` then turns findings and rules into verdicts.
+    # `engine/outcomes/evaluation.py` then turns findings and rules into verdicts.
     selected, others = change.select_deployments(deployment)
     first_round = await planner.plan(selected, peers=others)
     return await conclude_commit(change, planner, first_round, is_whole=not others)

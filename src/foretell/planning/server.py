@@ -15,7 +15,7 @@ from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
-from foretell.engine.repository_plan import ConcludedCommit, FirstRound
+from foretell.engine.plans.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from foretell.engine.override import OverrideRequest, Person, override
+from foretell.engine.steps.override import OverrideRequest, Person, override
 from foretell.engine.store.rows import Step
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done, Status

@@ -7,8 +7,8 @@ from functools import reduce
 
 import pytest
 
-from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.engine.request_config import find_agents
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
+from foretell.engine.targets.request_config import find_agents
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_untrusted_inventory
 from foretell.inventory.repository import make_repository

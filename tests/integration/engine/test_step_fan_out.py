@@ -341,7 +341,7 @@ async def test_a_failed_fan_out_saves_nothing(harness: EngineHarness) -> None:
     await harness.save_inventory()
     plan = await harness.submit()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("foretell.engine.targets.new_id", lambda: plan.id)
+        patch.setattr("foretell.engine.targets.builder.new_id", lambda: plan.id)
         with pytest.raises(ForetellError):
             await harness.tasks.fan_out(plan.id)
     assert await count_rows(harness) == (0, 0)

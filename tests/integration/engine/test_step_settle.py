@@ -6,8 +6,8 @@ from datetime import datetime
 
 import pytest
 
-from foretell.engine.repository_plan import load_commit_report
-from foretell.engine.settle import settle
+from foretell.engine.plans.repository_plan import load_commit_report
+from foretell.engine.steps.settle import settle
 from foretell.engine.store.rows import Step
 from foretell.errors import Unavailable
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
@@ -196,7 +196,7 @@ async def test_an_error_is_retried_until_the_deadline_and_then_fails_the_plan(
     def fail(*arguments: object) -> None:
         raise ValueError("canary")
 
-    monkeypatch.setattr("foretell.engine.completion.encode_for_storage", fail)
+    monkeypatch.setattr("foretell.engine.plans.completion.encode_for_storage", fail)
     await harness.save_inventory()
     plan = await harness.fan_out()
     await harness.run_jobs(Step.INVOKE)
@@ -222,7 +222,7 @@ async def test_a_database_outage_after_the_deadline_is_retried(
     await harness.run_jobs(Step.INVOKE)
     harness.clock.advance(harness.limits.deadline)
     with monkeypatch.context() as outage:
-        outage.setattr("foretell.engine.completion.encode_for_storage", fail)
+        outage.setattr("foretell.engine.plans.completion.encode_for_storage", fail)
         with pytest.raises(Unavailable):
             await harness.tasks.settle(plan.id)
     await harness.tasks.settle(plan.id)

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.engine.store.rows import Step
-from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.errors import AgentUnavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec

@@ -13,8 +13,8 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.cli.app import run
+from foretell.engine.steps.submit import Submission
 from foretell.engine.store.rows import Workspace
-from foretell.engine.submit import Submission
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,

@@ -13,8 +13,8 @@ import pytest
 
 from foretell.discovery.revisions import RepositoryOrigin, RepositoryRevision, read_inventories
 from foretell.engine.agent.interface import Agent, AgentTools
-from foretell.engine.assumptions import apply_assumption
-from foretell.engine.baseline import add_baseline
+from foretell.engine.outcomes.assumptions import apply_assumption
+from foretell.engine.outcomes.baseline import add_baseline
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from foretell.engine import conclude
-from foretell.engine.repository_plan import FirstRound
+from foretell.engine.plans.repository_plan import FirstRound
+from foretell.engine.steps import conclude
 from foretell.errors import MachineFailure, Unavailable
 from foretell.kubernetes.agent import KubernetesAgent
 from foretell.model.context import DispatchContext

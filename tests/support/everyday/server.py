@@ -83,7 +83,9 @@ async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServe
         url = address.replace("//", f"//robot:{PASSWORD}@")
         patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
         # No further push will come.
-        patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
+        patch.setattr(
+            "foretell.engine.steps.pull_request.step._compute_debounce_delay", lambda *_: None
+        )
         async with run_server(database, shop.directory / "server", "acme/shop", **tools) as live:
             yield RepositoryServer(live)
     assert_absent(PASSWORD, dump_database(database) + "".join(shop.capsys.readouterr()))

@@ -12,7 +12,7 @@ import uvicorn
 from fastapi import FastAPI
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.repository_deployments import RepositoryDeployments
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.store.rows import Workspace
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver

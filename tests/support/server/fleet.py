@@ -8,11 +8,11 @@ from typing import Any
 
 import httpx
 
-from foretell.engine.fan_out import fan_out
-from foretell.engine.invoke import invoke
-from foretell.engine.settle import settle
-from foretell.engine.submit import Submission, submit
-from foretell.engine.validate import PolicyGate
+from foretell.engine.outcomes.rules import PolicyGate
+from foretell.engine.steps.fan_out import fan_out
+from foretell.engine.steps.invoke import invoke
+from foretell.engine.steps.settle import settle
+from foretell.engine.steps.submit import Submission, submit
 from foretell.errors import AgentRejected
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.selectors import Selectors

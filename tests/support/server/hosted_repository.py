@@ -188,7 +188,9 @@ async def host_repository(
     """Run a server without an inventory, for a repository that has `files` on main."""
     branches = Branches(directory / "shop", files, {}, {})
     with serve_git(directory) as address, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("foretell.engine.pull_request.step._compute_debounce_delay", lambda *_: None)
+        patch.setattr(
+            "foretell.engine.steps.pull_request.step._compute_debounce_delay", lambda *_: None
+        )
         settings["terraform_repositories"] = (address,)
         async with run_server(database, directory, REPOSITORY, **settings) as server:
             server.github.add_repository(FORK)

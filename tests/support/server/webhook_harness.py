@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 
-from foretell.engine.pull_request import PullRequestServices, pull_request
-from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.engine.submit import Submission, submit
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
+from foretell.engine.steps.pull_request import PullRequestServices, pull_request
+from foretell.engine.steps.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.model.inventory import Deployment, InventoryItem
 from foretell.model.limits import PlanLimits

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.authority import ANY_VERSION, AgentKeys, Authority
+from foretell.engine.targets.authority import ANY_VERSION, AgentKeys, Authority
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import make_matcher

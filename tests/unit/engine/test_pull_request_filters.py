@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.pull_request.notices import explain_why_not_planned
-from foretell.engine.pull_request.services import matches_any_file
-from foretell.engine.pull_request.state import is_newer, update_state, update_state_if_open
-from foretell.engine.repository_deployments import find_referring_deployments
+from foretell.engine.plans.repository_deployments import find_referring_deployments
+from foretell.engine.steps.pull_request.notices import explain_why_not_planned
+from foretell.engine.steps.pull_request.services import matches_any_file
+from foretell.engine.steps.pull_request.state import is_newer, update_state, update_state_if_open
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.errors import InvalidRequest
 from foretell.inventory.repository import make_repository

@@ -12,11 +12,11 @@ from foretell.discovery.revisions import (
     RevisionInventories,
     read_inventories,
 )
-from foretell.engine.fan_out import build_targets
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import open_runner
-from foretell.engine.submit import Submission, make_plan
-from foretell.engine.validate import PolicyGate
+from foretell.engine.outcomes.rules import PolicyGate
+from foretell.engine.steps.fan_out import build_targets
+from foretell.engine.steps.submit import Submission, make_plan
 from foretell.errors import AgentError
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load.schema import DEFAULT_FILE

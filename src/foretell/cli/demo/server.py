@@ -59,7 +59,7 @@ async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
 
     Return that token, and a URL path that signs the user in and opens the plan.
     """
-    from foretell.engine.submit import Submission, submit
+    from foretell.engine.steps.submit import Submission, submit
     from foretell.server.auth.sessions import SESSION_TTL, create_login_code
     from foretell.server.auth.tokens import Grant, create_token
 

@@ -28,7 +28,7 @@ from foretell.cli.policy.inputs import (
 )
 from foretell.cli.repository import add_discovered_items, find_default_files
 from foretell.engine.agent.registry import has_plugin_agents
-from foretell.engine.validate import evaluate_rules
+from foretell.engine.outcomes.rules import evaluate_rules
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory, load_inventory, make_policy_scope
 from foretell.inventory.load.schema import DEFAULT_FILE

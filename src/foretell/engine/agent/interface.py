@@ -89,7 +89,7 @@ class Agent(ABC):
         """Compare a pull request with its target branch, which is `context.current`.
 
         A server calls this after `plan`, to find the targets that the pull request doesn't change
-        (see `engine/undeployed.py`). It must not start a run that costs money.
+        (see `engine/outcomes/undeployed.py`). It must not start a run that costs money.
 
         Returns:
             `EQUAL_INPUTS`, the comparison of both renders, or None if the agent has neither.

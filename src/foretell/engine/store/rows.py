@@ -262,7 +262,7 @@ class OverrideRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OverriddenDenial:
-    """A denial that an override covers in one plan. `engine/inherited_overrides.py` makes these.
+    """A denial that an override covers in one plan. See `plans/inherited_overrides.py`.
 
     Attributes:
         head: The commit of the pull request that the plan was for.

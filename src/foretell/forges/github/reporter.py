@@ -13,8 +13,8 @@ from typing import TypeVar
 
 import structlog
 
-from foretell.engine.commit_report import load_head_report
-from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.plans.commit_report import load_head_report
+from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import (
     Lease,

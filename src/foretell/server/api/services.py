@@ -8,10 +8,10 @@ import structlog
 from fastapi import Request
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
+from foretell.engine.plans.repository_plan import load_commit_report
+from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.submit import Submission, submit
 from foretell.errors import Expired, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.selectors import Selectors
@@ -48,7 +48,7 @@ class Services:
     isolation: Isolation = field(default_factory=ThreadIsolation)
 
     async def submit(self, submission: Submission) -> Plan:
-        """Save and return a new plan; see `engine/submit.py`."""
+        """Save and return a new plan; see `engine/steps/submit.py`."""
         return await submit(self.store, self.selectors, self.clock, self.limits, submission)
 
 

@@ -15,7 +15,7 @@ from typing import Annotated
 from fastapi import APIRouter, Header, HTTPException, Request, Response, Security
 from fastapi.security import APIKeyHeader
 
-from foretell.engine.pull_request import DELIVERY_RETENTION
+from foretell.engine.steps.pull_request import DELIVERY_RETENTION
 from foretell.engine.store.pull_requests import Delivery
 from foretell.engine.store.rows import Job, Step
 from foretell.errors import InvalidRequest, Problem

@@ -7,11 +7,11 @@ from dataclasses import replace
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
-from foretell.engine.override import OverrideRequest, override
-from foretell.engine.repository_plan import load_commit_report
-from foretell.engine.retry import make_retry_key
+from foretell.engine.plans.repository_plan import load_commit_report
+from foretell.engine.plans.retry import make_retry_key
+from foretell.engine.steps.override import OverrideRequest, override
+from foretell.engine.steps.submit import Submission
 from foretell.engine.store.interface import Store
-from foretell.engine.submit import Submission
 from foretell.errors import Conflict, InvalidRequest, NotFound
 from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, make_page_path

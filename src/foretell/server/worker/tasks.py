@@ -5,21 +5,21 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.conclude import conclude
-from foretell.engine.fan_out import fan_out
-from foretell.engine.invoke import invoke
-from foretell.engine.pull_request import PullRequestServices, pull_request
-from foretell.engine.report import report
-from foretell.engine.repository_deployments import RepositoryDeployments
-from foretell.engine.repository_plan import RepositorySteps
-from foretell.engine.settle import settle
+from foretell.engine.outcomes.rules import PolicyGate
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
+from foretell.engine.plans.repository_plan import RepositorySteps
+from foretell.engine.steps.conclude import conclude
+from foretell.engine.steps.fan_out import fan_out
+from foretell.engine.steps.invoke import invoke
+from foretell.engine.steps.pull_request import PullRequestServices, pull_request
+from foretell.engine.steps.report import report
+from foretell.engine.steps.settle import settle
+from foretell.engine.steps.submit import Submission, submit
+from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.reports import Reporter
 from foretell.engine.store.rows import Step
-from foretell.engine.submit import Submission, submit
-from foretell.engine.sweep import DEFAULT_PLAN_TTL, sweep
-from foretell.engine.validate import PolicyGate
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.repository_deployments import RepositoryDeployments
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.inventory.selectors import Selectors
 from foretell.server.store.postgres import PostgresStore
 from tests.support.server.api_harness import NO_WAIT, ApiHarness, make_api_harness

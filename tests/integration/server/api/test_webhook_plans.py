@@ -7,10 +7,10 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.engine.pull_request.step import _compute_debounce_delay
+from foretell.engine.steps.pull_request.step import _compute_debounce_delay
+from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.store.pull_requests import Reaction
 from foretell.engine.store.reports import ReportLocation
-from foretell.engine.submit import Submission, submit
 from foretell.errors import Forbidden, Unavailable
 from foretell.inventory.template import Templates
 from foretell.model.inventory import PlanSettings, Resource
@@ -630,7 +630,7 @@ async def test_dropping_an_event_keeps_the_later_ones(
         raise Unavailable("GitHub is down")
 
     await webhook.process(webhook.pull.event("opened"))
-    monkeypatch.setattr("foretell.engine.pull_request.state.has_write_access", fail)
+    monkeypatch.setattr("foretell.engine.steps.pull_request.state.has_write_access", fail)
     await webhook.deliver(webhook.pull.comment("foretell plan"), "issue_comment")
     webhook.api.clock.ahead = timedelta(hours=1)
     webhook.pull.update(state="closed")

@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.report import report
+from foretell.engine.steps.report import report
+from foretell.engine.steps.submit import cancel
 from foretell.engine.store.reports import ReportLocation
-from foretell.engine.submit import cancel
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.model.result import Done, Unsupported

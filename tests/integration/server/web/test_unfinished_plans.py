@@ -8,8 +8,8 @@ import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
-from foretell.engine.report import report as report_plan
-from foretell.engine.submit import cancel
+from foretell.engine.steps.report import report as report_plan
+from foretell.engine.steps.submit import cancel
 from foretell.model.commit import CommitReport
 from foretell.model.result import Evidence
 from foretell.report.document import DiffMode

@@ -4,7 +4,7 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from foretell.engine.override import OverrideRequest, OverrideResult, Person, override
+from foretell.engine.steps.override import OverrideRequest, OverrideResult, Person, override
 from foretell.engine.store.rows import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role

@@ -8,9 +8,9 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from foretell.engine.request_config import check_request_config, find_agents
+from foretell.engine.steps.submit import Submission, cancel
 from foretell.engine.store.interface import Tx
-from foretell.engine.submit import Submission, cancel
+from foretell.engine.targets.request_config import check_request_config, find_agents
 from foretell.errors import (
     Conflict,
     ForetellError,

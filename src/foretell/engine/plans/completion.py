@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from foretell.engine.inherited_overrides import inherit_overrides
-from foretell.engine.observations import save_observed_versions
-from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.plans.inherited_overrides import inherit_overrides
+from foretell.engine.plans.observations import save_observed_versions
+from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, Step
 from foretell.errors import Unavailable

@@ -6,19 +6,19 @@ from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.agent_checks import AgentChecks, check_agents
-from foretell.engine.base_config import add_base_config_targets
-from foretell.engine.baseline import find_target_branch
-from foretell.engine.observations import save_repository_targets
-from foretell.engine.progress import make_progress_job
-from foretell.engine.render_groups import make_invoke_jobs
-from foretell.engine.repository_plan import RepositorySteps
-from foretell.engine.retry import reuse_results
+from foretell.engine.outcomes.baseline import find_target_branch
+from foretell.engine.outcomes.rules import apply_policies
+from foretell.engine.plans.observations import save_repository_targets
+from foretell.engine.plans.progress import make_progress_job
+from foretell.engine.plans.repository_plan import RepositorySteps
+from foretell.engine.plans.retry import reuse_results
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
-from foretell.engine.targets import TargetBuilder
-from foretell.engine.validate import apply_policies
+from foretell.engine.targets.agent_checks import AgentChecks, check_agents
+from foretell.engine.targets.base_config import add_base_config_targets
+from foretell.engine.targets.builder import TargetBuilder
+from foretell.engine.targets.render_groups import make_invoke_jobs
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import (

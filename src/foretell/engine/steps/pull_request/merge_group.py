@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import structlog
 
-from foretell.engine.pull_request.services import PullRequestServices, fetch_pull_request
+from foretell.engine.steps.pull_request.services import PullRequestServices, fetch_pull_request
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Forge, PullRequestState
 from foretell.errors import Forbidden, NotFound

@@ -4,9 +4,9 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from foretell.engine.authority import digest_config
 from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.store.rows import PlanInputs, PlannedTarget
+from foretell.engine.targets.authority import digest_config
 from foretell.model.context import AgentRef, DispatchContext, TargetIdentity
 from foretell.model.inventory import Deployment, Environment, Inventory
 from foretell.model.plan import PlanRequest

@@ -3,7 +3,7 @@
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 
-from foretell.engine.progress import make_first_report_job
+from foretell.engine.plans.progress import make_first_report_job
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, Step
 from foretell.errors import (

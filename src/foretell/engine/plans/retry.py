@@ -9,9 +9,9 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
 
+from foretell.engine.outcomes.rules import select_rules
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import FinalStatus, PlannedApplication, PlannedTarget
-from foretell.engine.validate import select_rules
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest

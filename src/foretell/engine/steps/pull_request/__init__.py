@@ -5,7 +5,7 @@ each pull request, and `step.py` requests the plans that this state lacks. Start
 `step.py`.
 """
 
-from foretell.engine.pull_request.services import PullRequestServices
-from foretell.engine.pull_request.step import DELIVERY_RETENTION, pull_request
+from foretell.engine.steps.pull_request.services import PullRequestServices
+from foretell.engine.steps.pull_request.step import DELIVERY_RETENTION, pull_request
 
 __all__ = ["DELIVERY_RETENTION", "PullRequestServices", "pull_request"]

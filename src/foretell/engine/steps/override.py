@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from foretell.engine.inherited_overrides import save_override_scope
-from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.plans.inherited_overrides import save_override_scope
+from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import Job, OverrideRecord, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem

@@ -7,15 +7,16 @@ from pathlib import PurePosixPath
 
 import structlog
 
-from foretell.engine.pull_request.merge_group import find_members
-from foretell.engine.pull_request.notices import (
+from foretell.engine.plans.repository_deployments import Deployments
+from foretell.engine.steps.pull_request.merge_group import find_members
+from foretell.engine.steps.pull_request.notices import (
     UNAFFECTED,
     WAITING,
     explain_why_group_not_planned,
     explain_why_not_planned,
     post_notice,
 )
-from foretell.engine.pull_request.services import (
+from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     add_reaction,
     fetch_changed_files,
@@ -23,8 +24,7 @@ from foretell.engine.pull_request.services import (
     matches_any_file,
     passes_fork_filter,
 )
-from foretell.engine.pull_request.state import PullRequestUpdate, apply_event
-from foretell.engine.repository_deployments import Deployments
+from foretell.engine.steps.pull_request.state import PullRequestUpdate, apply_event
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
 from foretell.engine.store.reports import CheckNotice, get_location_id

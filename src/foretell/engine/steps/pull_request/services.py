@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import structlog
 
-from foretell.engine.repository_deployments import RepositoryDeployments
+from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge, PullRequestState, Reaction
 from foretell.engine.store.reports import Reporter
@@ -22,7 +22,7 @@ from foretell.system.clock import Clock
 from foretell.text.patterns import has_match
 
 SubmitPlan = Callable[[WorkspaceId, DeploymentId, PlanRequest, str], Awaitable[Plan]]
-"""Calls `engine.submit`. It's passed in, because steps don't import each other.
+"""Calls `engine.steps.submit`. It's passed in, because steps don't import each other.
 
 The last argument is the idempotency key.
 """

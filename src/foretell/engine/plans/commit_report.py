@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import starmap
 
-from foretell.engine.repository_plan import load_commit_report
+from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Tx
 from foretell.model.commit import CommitReport
 from foretell.model.plan import Plan

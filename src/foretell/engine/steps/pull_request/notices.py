@@ -7,7 +7,7 @@ didn't get one concludes as `action_required`.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.pull_request.services import (
+from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     is_trigger_label,
     passes_fork_filter,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from foretell.engine.pull_request.services import (
+from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     add_reaction,
     fetch_pull_request,

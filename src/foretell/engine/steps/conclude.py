@@ -9,8 +9,8 @@ import asyncio
 from dataclasses import replace
 from datetime import datetime
 
-from foretell.engine.completion import give_up_at_deadline, save_completed_plan
-from foretell.engine.repository_plan import (
+from foretell.engine.plans.completion import give_up_at_deadline, save_completed_plan
+from foretell.engine.plans.repository_plan import (
     ConcludedCommit,
     FirstRound,
     RepositorySteps,

@@ -6,13 +6,13 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from foretell.engine.agent.repository import restrict_context
-from foretell.engine.agent_checks import AgentCheck, AgentChecks
-from foretell.engine.authority import ANY_VERSION, Authority, digest_config, make_refusal
-from foretell.engine.base_config import BaseIdentities
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import find_config_paths
 from foretell.engine.coverage.inputs import classify_file
 from foretell.engine.store.rows import PlanInputs, PlannedInvocation, PlannedTarget
+from foretell.engine.targets.agent_checks import AgentCheck, AgentChecks
+from foretell.engine.targets.authority import ANY_VERSION, Authority, digest_config, make_refusal
+from foretell.engine.targets.base_config import BaseIdentities
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.model.context import (
     AgentRef,

@@ -12,12 +12,12 @@ from datetime import datetime, timedelta
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.diffs import add_missing_diffs
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
-from foretell.engine.baseline import add_baseline
-from foretell.engine.evaluation import EvaluatedResponse, evaluate_response
+from foretell.engine.outcomes.baseline import add_baseline
+from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
+from foretell.engine.outcomes.rules import PolicyGate
+from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.rows import FinalStatus, Job, Step
-from foretell.engine.undeployed import exempt_undeployed_changes
-from foretell.engine.validate import PolicyGate
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy

@@ -5,8 +5,8 @@ invocation's result. If one transaction did both, two invocations that finish at
 each see the other as unfinished, and the plan would never complete.
 """
 
-from foretell.engine.completion import give_up_at_deadline, save_completed_plan
-from foretell.engine.progress import make_progress_job
+from foretell.engine.plans.completion import give_up_at_deadline, save_completed_plan
+from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, Step
 from foretell.model.plan import PlanId, PlanStatus

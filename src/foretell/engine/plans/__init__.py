@@ -1,0 +1,11 @@
+"""Operations on stored plans, shared by the steps and the server's API.
+
+    repository_deployments.py  finds the deployments to plan for a repository
+    repository_plan.py         stores all deployments of a repository as one plan
+    retry.py                   reuses the successful results of an earlier plan
+    progress.py                schedules the reports of a running plan
+    completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
+    commit_report.py           combines the plans of a commit into one report
+
+Start reading at `completion.py`.
+"""
