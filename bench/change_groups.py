@@ -9,7 +9,7 @@ from bench import Line
 from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
-from foretell.report.change_groups import group_by_changes
+from foretell.report.changes.change_groups import group_by_changes
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 TARGETS = 1_000

@@ -41,8 +41,8 @@ from foretell.model.plan import (
 from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
-from foretell.report.change_groups import group_by_changes
-from foretell.report.diff_groups import group_diffs
+from foretell.report.changes.change_groups import group_by_changes
+from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.server.store.postgres import open_database
 from foretell.system.http import HttpClient, HttpOptions

@@ -18,7 +18,7 @@ from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
 from foretell.errors import InvalidRequest
 from foretell.model.digest import MIN_KEY_BYTES
 from foretell.model.finding import Finding
-from foretell.report.findings import describe_findings
+from foretell.report.sections.findings import describe_findings
 from foretell.report.terminal import make_console
 from foretell.system.output import tail
 from foretell.system.process import search_path

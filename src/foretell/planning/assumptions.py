@@ -51,9 +51,9 @@ from foretell.planning.chart_defaults import find_unused_defaults
 from foretell.planning.other_repositories import find_foreign_files
 from foretell.planning.planner import Planner
 from foretell.reasons import Reason
-from foretell.report.change_groups import fails_on_assumption, is_blocked
-from foretell.report.diagnostics import list_open_diagnostics
-from foretell.report.updates import DEPLOYER_KINDS
+from foretell.report.changes.change_groups import fails_on_assumption, is_blocked
+from foretell.report.changes.updates import DEPLOYER_KINDS
+from foretell.report.sections.diagnostics import list_open_diagnostics
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 

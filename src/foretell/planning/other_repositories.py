@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from foretell.model.result import SourceUse
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
-from foretell.report.sentences import reword_titles
+from foretell.report.changes.sentences import reword_titles
 
 
 def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:

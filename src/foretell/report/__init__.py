@@ -1,7 +1,14 @@
-"""Show plans: in a terminal, and as Markdown, HTML and JSON.
+"""Show plans in a terminal, and as Markdown, HTML and JSON.
 
-All formats say the same things. Start reading at `layout.py`, which chooses them for a commit: the
-first line (`headline.py`), the problems (`alerts.py`), and what changes where (`sentences.py` and
-`destinations.py`). `terminal.py`, `markdown/` and `html/` only format that. `document.py` defines
-the JSON.
+The content of a report is chosen once, so that all formats agree:
+
+    changes/     groups the targets that have the same changes, and describes those changes
+    diffs/       chooses, ranks and shortens the diffs
+    sections/    writes the headline, the alerts and the other sections
+    layout.py    assembles the sections into a `ReportLayout`
+
+`terminal.py`, `markdown/` and `html/` format that content, and `document.py` defines the JSON.
+`risk.py` rates a commit in one word. `comparison.py` is the report of `foretell diff`.
+
+Start reading at `layout.py`.
 """

@@ -16,12 +16,12 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import Summary, describe_changes, summarize
 from foretell.model.verdict import evaluate_findings
-from foretell.report.change_groups import ChangeGroup, count_images, group_by_changes
-from foretell.report.destinations import Destinations
-from foretell.report.diff_groups import DiffGroup, group_diffs
+from foretell.report.changes.change_groups import ChangeGroup, count_images, group_by_changes
+from foretell.report.changes.destinations import Destinations
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document
-from foretell.report.findings import FindingLine, list_finding_lines
-from foretell.report.rows import ChangeRow, list_table_rows
+from foretell.report.sections.findings import FindingLine, list_finding_lines
+from foretell.report.sections.rows import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
 

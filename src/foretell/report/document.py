@@ -61,9 +61,14 @@ from foretell.model.summary import (
 )
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
-from foretell.report.change_groups import ChangeGroup, SharedChange, count_images, group_by_changes
-from foretell.report.headline import Headline
+from foretell.report.changes.change_groups import (
+    ChangeGroup,
+    SharedChange,
+    count_images,
+    group_by_changes,
+)
 from foretell.report.layout import ReportLayout
+from foretell.report.sections.headline import Headline
 from foretell.text.diff.fields import FieldChange
 from foretell.text.exact_json import replace_surrogates
 

@@ -16,28 +16,15 @@ from foretell.model.impact import is_destructive, is_metadata
 from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import TargetCategory, describe_changes
-from foretell.report.alerts import list_alerts, list_preexisting_facts, loses_data
-from foretell.report.applications import list_applications
-from foretell.report.baselines import describe_baselines
-from foretell.report.change_groups import (
+from foretell.report.changes.applications import list_applications
+from foretell.report.changes.change_groups import (
     SharedChange,
     describe_inputs,
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.destinations import Destinations, Scopes, is_stack, quote_name
-from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.files import describe_files, list_commit_notices
-from foretell.report.findings import (
-    RESTARTS,
-    FindingLine,
-    is_downtime,
-    name_finding_object,
-    sort_lines,
-)
-from foretell.report.headline import write_headline
-from foretell.report.rows import Cell, CellPart, Column, Style
-from foretell.report.sentences import (
+from foretell.report.changes.destinations import Destinations, Scopes, is_stack, quote_name
+from foretell.report.changes.sentences import (
     Predicate,
     format_sentence,
     format_update,
@@ -45,12 +32,25 @@ from foretell.report.sentences import (
     name_object,
     name_objects,
 )
-from foretell.report.undeployed import list_undeployed_diffs, list_undeployed_notes
-from foretell.report.updates import (
+from foretell.report.changes.updates import (
     DEPLOYER_KINDS,
     changes_only_versions,
     find_new_versions,
 )
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.sections.alerts import list_alerts, list_preexisting_facts, loses_data
+from foretell.report.sections.baselines import describe_baselines
+from foretell.report.sections.files import describe_files, list_commit_notices
+from foretell.report.sections.findings import (
+    RESTARTS,
+    FindingLine,
+    is_downtime,
+    name_finding_object,
+    sort_lines,
+)
+from foretell.report.sections.headline import write_headline
+from foretell.report.sections.rows import Cell, CellPart, Column, Style
+from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 
 MAX_ITEMS = 20

@@ -9,16 +9,16 @@ from rich.text import Text
 
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.report.approvals import APPROVALS, list_approvals
-from foretell.report.change_groups import (
+from foretell.report.changes.change_groups import (
     ChangeGroup,
     count_charts,
 )
-from foretell.report.diff_groups import DiffGroup
-from foretell.report.diff_lines import DiffLine, format_diff_lines
-from foretell.report.findings import FindingLine
+from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.report.diffs.lines import DiffLine, format_diff_lines
 from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
-from foretell.report.rows import (
+from foretell.report.sections.approvals import APPROVALS, list_approvals
+from foretell.report.sections.findings import FindingLine
+from foretell.report.sections.rows import (
     Cell,
     Column,
     list_highlights,

@@ -26,7 +26,7 @@ from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
-from foretell.report.diagnostics import explain_diagnostic
+from foretell.report.sections.diagnostics import explain_diagnostic
 from foretell.system.settings import Settings, make_settings
 from foretell.system.toolchain import HELM, KUSTOMIZE
 from foretell.terraform.local.schedule import StackSchedule

@@ -20,7 +20,7 @@ from foretell.model.rollup import (
     find_worst_status,
 )
 from foretell.model.summary import suggest_selector, summarize
-from foretell.report.change_groups import group_by_changes, list_shared_changes
+from foretell.report.changes.change_groups import group_by_changes, list_shared_changes
 from foretell.testing.scripted import make_result
 from tests.support.report.golden_plans import CHANGED, make_target
 from tests.support.report.random_reports import RandomValues

@@ -17,7 +17,7 @@ from foretell.model.plan import (
 from foretell.model.result import Kind, ResourceChange, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
-from foretell.report.diff_context import find_results_to_fetch, with_context_lines
+from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from tests.support.apply_diff import apply_diff
 from tests.support.report.random_reports import RandomValues
 

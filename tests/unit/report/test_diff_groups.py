@@ -9,9 +9,9 @@ from foretell.model.impact import assess_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.model.summary import ResourceCounts, count_distinct_changes
-from foretell.report.change_groups import group_by_changes
-from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.rows import list_table_rows
+from foretell.report.changes.change_groups import group_by_changes
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.sections.rows import list_table_rows
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 VALUES = "host: {}.example.com\nreplicas: {}\n"

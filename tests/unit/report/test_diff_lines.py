@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.report.diff_lines import MAX_LINE_LENGTH, DiffLine, format_diff_lines, shorten_lines
+from foretell.report.diffs.lines import MAX_LINE_LENGTH, DiffLine, format_diff_lines, shorten_lines
 from foretell.text.diff.unified import diff_texts
 
 LONG_LINE = "".join(f'{{"id": {index}}}, ' for index in range(200))

@@ -17,11 +17,9 @@ from foretell.model.result import Action, Kind, ResourceChange, Status
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import evaluate_findings
-from foretell.report.alerts import list_preexisting_facts
-from foretell.report.change_groups import group_by_changes
-from foretell.report.destinations import Destinations
+from foretell.report.changes.change_groups import group_by_changes
+from foretell.report.changes.destinations import Destinations
 from foretell.report.document import encode_report, read_report
-from foretell.report.findings import list_finding_lines
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.check import (
     Level,
@@ -31,6 +29,8 @@ from foretell.report.markdown.check import (
 )
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.sections.alerts import list_preexisting_facts
+from foretell.report.sections.findings import list_finding_lines
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target

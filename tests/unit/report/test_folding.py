@@ -12,14 +12,14 @@ from foretell.model.impact import MINOR_RANK, assess_change, describe_change
 from foretell.model.result import Action, ResourceChange
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
-from foretell.report.change_groups import group_by_changes
+from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.comparison import list_object_diffs
-from foretell.report.diff_groups import group_diffs
-from foretell.report.diff_lines import truncate_diff_lines
+from foretell.report.diffs.diff_groups import group_diffs
+from foretell.report.diffs.lines import truncate_diff_lines
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
-from foretell.report.rows import make_change_rows
+from foretell.report.sections.rows import make_change_rows
 from foretell.text.diff.unified import diff_texts
 from tests.support.report.golden_plans import (
     Scenario,

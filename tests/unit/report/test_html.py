@@ -15,12 +15,12 @@ from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
 from foretell.model.result import Action, ResourceChange
 from foretell.model.summary import Summary
-from foretell.report import rows as report
-from foretell.report.headline import summarize_plan
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file
 from foretell.report.layout import ReportLayout
-from foretell.report.rows import Cell, CellPart, Column
+from foretell.report.sections import rows as report
+from foretell.report.sections.headline import summarize_plan
+from foretell.report.sections.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
 from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target

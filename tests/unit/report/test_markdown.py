@@ -18,7 +18,7 @@ from foretell.model.summary import (
     summarize,
 )
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
-from foretell.report.diff_lines import format_diff_lines
+from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import (

@@ -14,8 +14,8 @@ from markdown_it import MarkdownIt
 from foretell.model.result import Action, Status
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import describe_changes, format_summary_line, summarize
-from foretell.report.change_groups import group_by_changes
-from foretell.report.diff_groups import group_diffs
+from foretell.report.changes.change_groups import group_by_changes
+from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.markdown.check import (
     CHECK_LIMIT,
     CheckContent,
@@ -25,7 +25,7 @@ from foretell.report.markdown.check import (
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.table import format_target_table
-from foretell.report.rows import TARGET_COLUMNS
+from foretell.report.sections.rows import TARGET_COLUMNS
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.golden_plans import (
     SCENARIOS,

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.report.side_by_side import (
+from foretell.report.diffs.side_by_side import (
     Layout,
     LinePair,
     format_side_by_side,

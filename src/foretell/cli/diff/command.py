@@ -32,13 +32,13 @@ from foretell.model.plan import PlanStatus
 from foretell.model.result import ResourceChange
 from foretell.model.summary import choose_exit_code
 from foretell.report.comparison import TargetReport
+from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.markdown.comment import format_comparison_comment
-from foretell.report.rows import (
+from foretell.report.sections.rows import (
     CHANGE_COLUMNS,
     format_change_heading,
     make_change_rows,
 )
-from foretell.report.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.terminal import (
     MAX_DIFF_LINES,
     make_console,

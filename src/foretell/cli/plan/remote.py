@@ -10,7 +10,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef, PlanId
 from foretell.model.summary import PlanReport
-from foretell.report.diff_context import find_results_to_fetch, with_context_lines
+from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.ids import new_id
 
 FIRST_WAIT_SECONDS = 5

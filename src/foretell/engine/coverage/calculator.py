@@ -28,7 +28,7 @@ from foretell.model.plan import TargetId
 from foretell.model.result import Status
 from foretell.model.rollup import AgentRollup, TargetState
 from foretell.model.summary import PlanReport
-from foretell.report.charts import list_new_dependencies
+from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents
 

@@ -1,4 +1,4 @@
-"""Derive the columns of a plan's HTML tables from the columns in `report.rows`.
+"""Derive the columns of a plan's HTML tables from the columns in `report.sections.rows`.
 
 By default, a table shows a report column unchanged. It can also replace the column with *custom
 columns*, which have links and symbols. Their markup is in the template `plan/tables.html`.
@@ -7,7 +7,7 @@ columns*, which have links and symbols. Their markup is in the template `plan/ta
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from foretell.report import rows as report
+from foretell.report.sections import rows as report
 
 
 class PageColumn(NamedTuple):

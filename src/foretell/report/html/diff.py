@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
-from foretell.report.diff_lines import (
+from foretell.report.diffs.lines import (
     DiffLine,
     format_diff_lines,
     list_diff_lines,

@@ -1,13 +1,13 @@
 """Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
 from foretell.model.commit import CommitReport
-from foretell.report.change_groups import count_charts
+from foretell.report.changes.change_groups import count_charts
 from foretell.report.comparison import TargetReport
-from foretell.report.files import describe_files
 from foretell.report.html.group_view import ObjectView, list_objects
 from foretell.report.html.plan_view import GroupRow, Query, TargetsView
 from foretell.report.html.render import make_environment
-from foretell.report.rows import CHANGE_COLUMNS, list_highlights
+from foretell.report.sections.files import describe_files
+from foretell.report.sections.rows import CHANGE_COLUMNS, list_highlights
 
 MAX_DIFF_LINES = 2_000
 """The limit for each diff. A file needs one because it has the diffs of all groups at once."""

@@ -9,13 +9,17 @@ from foretell.model.result import ResourceChange
 from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
-from foretell.report.change_groups import SharedChange
-from foretell.report.headline import DisplayStatus
+from foretell.report.changes.change_groups import SharedChange
+from foretell.report.changes.sentences import format_predicate, list_facts, name_object
+from foretell.report.changes.updates import find_new_versions
+from foretell.report.diffs.hunks import list_hunks, sort_hunks
+from foretell.report.diffs.versions import (
+    VersionBump,
+    collapse_version_bumps,
+    describe_version_bumps,
+)
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
-from foretell.report.hunks import list_hunks, sort_hunks
-from foretell.report.sentences import format_predicate, list_facts, name_object
-from foretell.report.updates import find_new_versions
-from foretell.report.versions import VersionBump, collapse_version_bumps, describe_version_bumps
+from foretell.report.sections.headline import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
 

@@ -20,8 +20,7 @@ from foretell.model.summary import (
     format_target_names,
 )
 from foretell.model.versions import NewVersions
-from foretell.report.alerts import list_alerts, list_preexisting_facts
-from foretell.report.change_groups import (
+from foretell.report.changes.change_groups import (
     MANY_TARGETS,
     UNDEPLOYED,
     ChangeGroup,
@@ -29,16 +28,17 @@ from foretell.report.change_groups import (
     is_blocked,
     list_shared_changes,
 )
-from foretell.report.destinations import Destinations
-from foretell.report.findings import FindingLine, is_breaking
-from foretell.report.headline import DisplayStatus, changes_immutable_field
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.updates import find_new_versions
 from foretell.report.layout import ReportLayout
-from foretell.report.rows import (
+from foretell.report.sections.alerts import list_alerts, list_preexisting_facts
+from foretell.report.sections.findings import FindingLine, is_breaking
+from foretell.report.sections.headline import DisplayStatus, changes_immutable_field
+from foretell.report.sections.rows import (
     Cell,
     ChangeRow,
     describe_action,
 )
-from foretell.report.updates import find_new_versions
 from foretell.text.invisible import escape_invisible
 from foretell.text.stages import rank_rollout
 

@@ -10,8 +10,6 @@ from markupsafe import Markup
 
 from foretell.model.plan import make_page_path
 from foretell.model.summary import describe_unaffected, format_denial_note
-from foretell.report.approvals import list_approvals
-from foretell.report.findings import split_code
 from foretell.report.html.columns import (
     list_group_columns,
     list_object_columns,
@@ -19,7 +17,9 @@ from foretell.report.html.columns import (
 )
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
-from foretell.report.rows import describe_action
+from foretell.report.sections.approvals import list_approvals
+from foretell.report.sections.findings import split_code
+from foretell.report.sections.rows import describe_action
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import abbreviate_hashes, format_count
 

@@ -40,12 +40,9 @@ from foretell.model.summary import (
     summarize,
 )
 from foretell.model.verdict import Verdict
-from foretell.report.alerts import list_alerts
-from foretell.report.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.destinations import Destinations
 from foretell.report.comparison import list_object_diffs
-from foretell.report.destinations import Destinations
-from foretell.report.findings import LABELS, is_breaking, is_failing
-from foretell.report.headline import summarize_plan
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import (
@@ -65,7 +62,10 @@ from foretell.report.markdown.truncation import (
     format_truncated_diff,
     render_within_budget,
 )
-from foretell.report.rows import count_violations
+from foretell.report.sections.alerts import list_alerts
+from foretell.report.sections.findings import LABELS, is_breaking, is_failing
+from foretell.report.sections.headline import summarize_plan
+from foretell.report.sections.rows import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
 CHECK_LIMIT = 65_535

@@ -22,14 +22,10 @@ from foretell.model.summary import (
     format_summary_line,
     format_target_name,
 )
-from foretell.report.alerts import list_alerts, list_preexisting_facts
-from foretell.report.approvals import APPROVALS, list_approvals
-from foretell.report.baselines import describe_baselines
-from foretell.report.change_groups import MANY_TARGETS, count_charts, group_by_changes
+from foretell.report.changes.change_groups import MANY_TARGETS, count_charts, group_by_changes
+from foretell.report.changes.destinations import Destinations
 from foretell.report.comparison import TargetReport
-from foretell.report.destinations import Destinations
-from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.files import list_commit_notices
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.markdown.escape import escape_html, escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines, format_text
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
@@ -46,6 +42,10 @@ from foretell.report.markdown.truncation import (
     format_diff_block,
     join_lines_within_limit,
 )
+from foretell.report.sections.alerts import list_alerts, list_preexisting_facts
+from foretell.report.sections.approvals import APPROVALS, list_approvals
+from foretell.report.sections.baselines import describe_baselines
+from foretell.report.sections.files import list_commit_notices
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""

@@ -6,8 +6,8 @@ from itertools import groupby
 
 from foretell.model.commit import CommitReport, InventorySuggestions
 from foretell.model.result import abbreviate_plan_hashes
-from foretell.report.diff_groups import DiffGroup
-from foretell.report.diff_lines import format_diff_lines
+from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (

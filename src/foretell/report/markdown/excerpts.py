@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from foretell.model.impact import MINOR_RANK
-from foretell.report.diff_lines import shorten_lines, truncate_diff_lines
+from foretell.report.diffs.lines import shorten_lines, truncate_diff_lines
 from foretell.text.diff.hunks import has_hunks, split_hunks
 
 _TRUNCATION_THRESHOLD = 4_000

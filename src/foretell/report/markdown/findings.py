@@ -6,7 +6,6 @@ from itertools import count
 from urllib.parse import quote
 
 from foretell.model.finding import Severity
-from foretell.report.findings import FindingLine, split_code
 from foretell.report.markdown.escape import (
     escape_html,
     escape_inline,
@@ -16,6 +15,7 @@ from foretell.report.markdown.escape import (
 )
 from foretell.report.markdown.excerpts import compute_fair_share
 from foretell.report.markdown.truncation import join_lines_within_limit
+from foretell.report.sections.findings import FindingLine, split_code
 
 _BOXES = {Severity.FAILS: "CAUTION", Severity.BREAKS: "WARNING", Severity.NOTE: "NOTE"}
 

@@ -7,12 +7,12 @@ from typing import TypeVar
 
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
-from foretell.report.change_groups import MANY_TARGETS, ChangeGroup, describe_groups
-from foretell.report.findings import is_breaking, is_failing
+from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup, describe_groups
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.truncation import join_lines_within_limit
-from foretell.report.rows import (
+from foretell.report.sections.findings import is_breaking, is_failing
+from foretell.report.sections.rows import (
     CHANGE_COLUMNS,
     DESTRUCTIVE_ACTIONS,
     GROUP_COLUMNS,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TypeVar
 
-from foretell.report.diff_lines import (
+from foretell.report.diffs.lines import (
     move_signs_to_first_column,
     shorten_lines,
     truncate_diff_lines,

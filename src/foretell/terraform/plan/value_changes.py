@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from foretell.report.diff_lines import find_changed_ranges
+from foretell.report.diffs.lines import find_changed_ranges
 from foretell.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.terraform.plan.elements import Element, Siblings, format_field
 from foretell.terraform.plan.values import (

@@ -8,9 +8,9 @@ from foretell.model.commit import ChangedFile
 from foretell.model.result import Effect, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
-from foretell.report.change_groups import ChangeGroup
-from foretell.report.destinations import Destinations
-from foretell.report.updates import (
+from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.updates import (
     Update,
     list_chart_updates,
     list_dependency_updates,

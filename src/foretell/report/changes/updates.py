@@ -9,7 +9,7 @@ from foretell.model.impact import changes_image, is_metadata, list_image_changes
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.charts import list_declared_versions
+from foretell.report.changes.charts import list_declared_versions
 from foretell.text.diff.fields import FieldChange
 
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")

@@ -9,8 +9,8 @@ from foretell.model.finding import Check, Finding, Severity, is_preexisting_limi
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
-from foretell.report.destinations import Destinations
-from foretell.report.sentences import join_objects, reword_titles
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.text.wording import format_count
 
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import zip_longest
 
-from foretell.report.diff_lines import find_changed_ranges, pair_changed_lines
+from foretell.report.diffs.lines import find_changed_ranges, pair_changed_lines
 from foretell.text.diff.blocks import Block, compare_lines
 from foretell.text.diff.unified import split_lines
 from foretell.text.wording import pluralize

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
-from foretell.report.sentences import reword_titles
+from foretell.report.changes.sentences import reword_titles
 
 
 class Explanation(NamedTuple):

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.finding import Severity
-from foretell.report.change_groups import UNDEPLOYED, ChangeGroup
-from foretell.report.destinations import Destinations
-from foretell.report.diagnostics import list_open_diagnostics
-from foretell.report.diff_groups import DiffGroup, group_diffs
-from foretell.report.findings import FindingLine
+from foretell.report.changes.change_groups import UNDEPLOYED, ChangeGroup
+from foretell.report.changes.destinations import Destinations
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.sections.diagnostics import list_open_diagnostics
+from foretell.report.sections.findings import FindingLine
 
 
 def list_undeployed_notes(

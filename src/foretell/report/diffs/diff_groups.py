@@ -17,10 +17,15 @@ from foretell.model.impact import (
 )
 from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
-from foretell.report.change_groups import ChangeGroup, SharedChange, is_blocked, list_shared_changes
-from foretell.report.hunks import sort_hunks
-from foretell.report.updates import find_new_versions
-from foretell.report.versions import (
+from foretell.report.changes.change_groups import (
+    ChangeGroup,
+    SharedChange,
+    is_blocked,
+    list_shared_changes,
+)
+from foretell.report.changes.updates import find_new_versions
+from foretell.report.diffs.hunks import sort_hunks
+from foretell.report.diffs.versions import (
     CollapsedChange,
     collapse_version_bumps,
     describe_version_bumps,

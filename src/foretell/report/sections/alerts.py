@@ -14,10 +14,11 @@ from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scal
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
-from foretell.report.change_groups import has_render_finding
-from foretell.report.destinations import Destinations, format_code
-from foretell.report.diagnostics import explain_diagnostic, list_open_diagnostics
-from foretell.report.findings import (
+from foretell.report.changes.change_groups import has_render_finding
+from foretell.report.changes.destinations import Destinations, format_code
+from foretell.report.changes.sentences import join_objects, name_objects, reword_titles
+from foretell.report.sections.diagnostics import explain_diagnostic, list_open_diagnostics
+from foretell.report.sections.findings import (
     LOSES_DATA,
     FindingLine,
     list_finding_lines,
@@ -25,8 +26,7 @@ from foretell.report.findings import (
     name_finding_object,
     sort_lines,
 )
-from foretell.report.rows import RuleNote, find_denials, find_errored_rules, find_warnings
-from foretell.report.sentences import join_objects, name_objects, reword_titles
+from foretell.report.sections.rows import RuleNote, find_denials, find_errored_rules, find_warnings
 from foretell.text.wording import join_with_and
 
 NOT_CHECKED = "Not checked"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from foretell.model.impact import changes_image
 from foretell.model.result import ResourceChange
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.hunks import keep_hunks, list_hunks
+from foretell.report.diffs.hunks import keep_hunks, list_hunks
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk
 

@@ -33,7 +33,7 @@ from foretell.model.summary import (
     format_target_name,
 )
 from foretell.model.verdict import Denial, VerdictStatus
-from foretell.report.change_groups import (
+from foretell.report.changes.change_groups import (
     ChangeGroup,
     count_artifacts,
     count_images,
@@ -42,7 +42,7 @@ from foretell.report.change_groups import (
     list_possible_images,
     list_shared_changes,
 )
-from foretell.report.findings import (
+from foretell.report.sections.findings import (
     is_breaking,
     is_failing,
 )

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanStatus
-from foretell.report.findings import FindingLine
+from foretell.report.sections.findings import FindingLine
 from foretell.text.wording import format_count, join_names
 
 _LABELS = {

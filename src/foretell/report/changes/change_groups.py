@@ -23,10 +23,10 @@ from foretell.model.summary import (
 )
 from foretell.model.verdict import VerdictStatus
 from foretell.reasons import Reason
-from foretell.report.charts import list_new_artifacts, list_new_charts
-from foretell.report.input_diffs import list_input_changes
-from foretell.report.sentences import Fact, format_sentence, list_facts, name_objects
-from foretell.report.updates import changes_own_settings, find_new_versions
+from foretell.report.changes.charts import list_new_artifacts, list_new_charts
+from foretell.report.changes.input_diffs import list_input_changes
+from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
+from foretell.report.changes.updates import changes_own_settings, find_new_versions
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count, join_names, pluralize
 

@@ -25,10 +25,13 @@ from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
-from foretell.report.alerts import loses_data
-from foretell.report.applications import ApplicationChange
-from foretell.report.change_groups import fails_on_assumption, has_render_finding, is_unknown
-from foretell.report.destinations import (
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.change_groups import (
+    fails_on_assumption,
+    has_render_finding,
+    is_unknown,
+)
+from foretell.report.changes.destinations import (
     Destinations,
     format_code,
     is_stack,
@@ -36,10 +39,11 @@ from foretell.report.destinations import (
     quote_change,
     quote_name,
 )
-from foretell.report.diagnostics import name_cause
-from foretell.report.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
-from foretell.report.sentences import format_update, is_named_by, name_field
-from foretell.report.updates import Update, find_new_versions, list_other_fields
+from foretell.report.changes.sentences import format_update, is_named_by, name_field
+from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
+from foretell.report.sections.alerts import loses_data
+from foretell.report.sections.diagnostics import name_cause
+from foretell.report.sections.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.text.diff.fields import FieldAction
 from foretell.text.stages import rank_stage
 from foretell.text.wording import format_count

@@ -1,0 +1,4 @@
+"""Choose, rank and shorten the diffs of a report.
+
+Start reading at `diff_groups.py`.
+"""
