@@ -1,25 +1,49 @@
 """Servers that tests start in the background, each in its own session."""
 
+import atexit
+import random
 import shutil
 import socket
 import subprocess
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
+from itertools import islice
 from pathlib import Path
 
 from tests.support.waiting import TIMEOUT
 
+_PORTS = range(10_000, 30_000)
+"""Below the range from which Linux and macOS assign ports to connections and to `bind(0)`."""
+_MAX_RESERVATIONS = 50
+_reservations: deque[socket.socket] = deque()
+
 
 def find_free_ports(count: int) -> list[int]:
-    """Return `count` distinct free ports."""
-    probes = [socket.socket() for _ in range(count)]
+    """Return distinct TCP ports that stay free during the seconds that a server needs to start."""
+    candidates = random.SystemRandom().sample(_PORTS, 100 * count)
+    return list(islice(filter(reserve_port, candidates), count))
+
+
+def reserve_port(port: int) -> bool:
+    """Reserve a TCP port among all test processes, and return whether it was available.
+
+    The server has to bind the TCP port itself, so the UDP port of that number serves as the lock.
+    """
+    lock = socket.socket(type=socket.SOCK_DGRAM)
     try:
-        for probe in probes:
-            probe.bind(("127.0.0.1", 0))
-        return [int(probe.getsockname()[1]) for probe in probes]
-    finally:
-        for probe in probes:
-            probe.close()
+        lock.bind(("127.0.0.1", port))
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", port))
+    except OSError:
+        lock.close()
+        return False
+
+    atexit.register(lock.close)
+    _reservations.append(lock)
+    if len(_reservations) > _MAX_RESERVATIONS:
+        _reservations.popleft().close()
+    return True
 
 
 class Processes:
