@@ -6,7 +6,8 @@ same input. It contains references to secrets, never their values.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Any
+from enum import Enum, auto
+from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.model.diagnostic import Assumption, AssumptionKind
@@ -75,6 +76,22 @@ class Checkout:
     revision: str
     url: str | JsonObject | None = None
     merges_into: tuple[str, str] | None = None
+
+
+class Revisions(NamedTuple):
+    """The two revisions of a repository that a plan compares."""
+
+    base: Checkout
+    head: Checkout
+
+
+class PlanMode(Enum):
+    """Where the two sides of a plan come from."""
+
+    REVISIONS = auto()
+    """Two revisions of the repository that also has the inventory, as in `plan --local`."""
+    VERSIONS = auto()
+    """The deployed version and a requested one. The current side may be unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,7 +240,7 @@ class DispatchContext:
     head: CommitRef | None = None
     attempt: int = 0
     compare: CompareSettings = COMPARE_ALL
-    revisions: tuple[Checkout, Checkout] | None = None
+    revisions: Revisions | None = None
     plans_all: bool = False
     assumption: Assumption | None = None
     amendments: tuple[Amendment, ...] = ()
@@ -234,6 +251,11 @@ class DispatchContext:
     base_identities: tuple[TargetIdentity, ...] = ()
     target_branch: TargetBranch | None = None
     observed_version: str | None = None
+
+    @property
+    def mode(self) -> PlanMode:
+        """The kind of comparison. `revisions` is set exactly if it's `PlanMode.REVISIONS`."""
+        return PlanMode.VERSIONS if self.revisions is None else PlanMode.REVISIONS
 
     @property
     def current_version(self) -> Version | None:
@@ -256,7 +278,7 @@ class DispatchContext:
     @property
     def base(self) -> Checkout | None:
         """Return the base, if the plan compares two revisions."""
-        return self.revisions[0] if self.revisions else None
+        return self.revisions.base if self.revisions else None
 
     @property
     def side(self) -> Side:

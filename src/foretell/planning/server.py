@@ -20,7 +20,7 @@ from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.errors import AgentUnavailable, InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import OLD_FILE, InventoryLocator
-from foretell.model.context import Checkout, TargetBranch
+from foretell.model.context import Checkout, Revisions, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
 from foretell.model.revision import is_commit_id, is_same_commit, require_commit
@@ -112,7 +112,7 @@ class PullRequestSteps:
 
     async def _find_revisions(
         self, plan: Plan, settings: RepositorySettings, branch: TargetBranch | None
-    ) -> tuple[Checkout, Checkout]:
+    ) -> Revisions:
         """Return the base and the head: usually the target branch, and the result of the merge."""
         webhook = plan.request.webhook
         if webhook.pull_request_key and branch is None:
@@ -139,7 +139,9 @@ class PullRequestSteps:
         else:
             with mask_errors(url.secrets):
                 base, merges_into = await self._find_base_in_history(url.value, tip, head)
-        return Checkout("", base, settings.url), Checkout("", head, settings.url, merges_into)
+        return Revisions(
+            Checkout("", base, settings.url), Checkout("", head, settings.url, merges_into)
+        )
 
     async def _find_base_in_history(
         self, url: str, tip: str, head: str
@@ -177,7 +179,7 @@ class PullRequestSteps:
         return RepositoryOrigin(f"https://{location.host}/{path}")
 
     async def _read_change(
-        self, plan: Plan, settings: RepositorySettings, revisions: tuple[Checkout, Checkout]
+        self, plan: Plan, settings: RepositorySettings, revisions: Revisions
     ) -> PlannedChange:
         with mask_errors():
             fetched = [

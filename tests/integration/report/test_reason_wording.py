@@ -19,7 +19,7 @@ from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.kubernetes.gitops.walk import MAX_REMOTE_RELATED_SOURCES
-from foretell.model.context import DispatchContext, TargetBranch
+from foretell.model.context import DispatchContext, Revisions, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.inventory import Guesses
 from foretell.model.plan import CommitRef
@@ -66,7 +66,7 @@ def make_commit_context(
     base, head = (side and side.checkout for side in (context.current, context.proposed))
     assert base
     assert head
-    return replace(context, revisions=(base, head))
+    return replace(context, revisions=Revisions(base, head))
 
 
 @dataclass(frozen=True)

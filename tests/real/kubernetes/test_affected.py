@@ -12,6 +12,7 @@ from foretell.kubernetes.agent import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
+from foretell.model.context import Revisions
 from foretell.model.finding import Check
 from foretell.model.result import Done
 from foretell.reasons import Reason
@@ -128,7 +129,7 @@ async def test_a_new_target_does_not_ask_for_a_base_revision(planner: Planner) -
     context = planner.make_context(OVERLAY, {}, path="overlays/production")
     source = context.side.checkout
     assert source is not None
-    context = replace(context, current=None, revisions=(source, source))
+    context = replace(context, current=None, revisions=Revisions(source, source))
     done, *_ = await plan_until_done(KustomizeAgent(planner.tools), context)
     assert done.message == TARGET_ADDED_NOTE
 

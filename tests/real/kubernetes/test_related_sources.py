@@ -10,6 +10,7 @@ import pytest
 import structlog
 
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.model.context import Revisions
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.system import tool_log
@@ -85,7 +86,7 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
     base, head = (side.checkout for side in (context.current, context.proposed) if side)
     assert base
     assert head
-    context = replace(context, revisions=(base, head), has_mandatory_rules=True)
+    context = replace(context, revisions=Revisions(base, head), has_mandatory_rules=True)
     done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
     assert list_checks(done) == {"missing-object"}
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.model.context import ApplicationResource, Checkout, DispatchContext
+from foretell.model.context import ApplicationResource, Checkout, DispatchContext, Revisions
 from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.inventory import NO_GUESSES, Guesses
 from foretell.model.plan import ResourceId
@@ -161,5 +161,5 @@ class Planner:
         base, head = (side and side.checkout for side in (context.current, context.proposed))
         assert base
         assert head
-        context = replace(context, revisions=(base, head), plans_all=plans_all)
+        context = replace(context, revisions=Revisions(base, head), plans_all=plans_all)
         return (await plan_until_done(agent(self.tools), context))[0]

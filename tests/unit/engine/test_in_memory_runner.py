@@ -12,7 +12,7 @@ from foretell.engine.store.rows import FinalStatus, PlanInputs
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import Checkout, DispatchContext
+from foretell.model.context import Checkout, DispatchContext, Revisions
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -147,7 +147,7 @@ async def test_a_permanently_failing_rule_engine_is_an_error() -> None:
 @pytest.mark.parametrize("has_revisions", [True, False])
 async def test_a_rule_blocks_an_affected_target_that_its_agent_refuses(has_revisions: bool) -> None:
     context = make_context("agent", current=None, proposed=make_side({}))
-    revisions = (Checkout("", "a"), Checkout("", "b")) if has_revisions else None
+    revisions = Revisions(Checkout("", "a"), Checkout("", "b")) if has_revisions else None
     verdicts, _ = await PolicyGate(ScriptedValidator(), Selectors()).evaluate_outcome(
         [POLICY], replace(context, revisions=revisions), FinalStatus(Status.UNSUPPORTED), []
     )

@@ -9,7 +9,7 @@ from dataclasses import asdict, replace
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
-from foretell.model.context import Checkout, DispatchContext, Side
+from foretell.model.context import Checkout, DispatchContext, Revisions, Side
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.secret_reference import reject_secret_references
 from foretell.system.checkout_provider import CheckoutProvider
@@ -49,7 +49,7 @@ async def fetch_revisions(
         context,
         current=context.current and replace(context.current, checkout=base),
         proposed=context.proposed and replace(context.proposed, checkout=head),
-        revisions=(base, head),
+        revisions=Revisions(base, head),
     )
 
 

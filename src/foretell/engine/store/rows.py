@@ -13,6 +13,7 @@ from foretell.model.context import (
     Checkout,
     Deployed,
     DispatchContext,
+    Revisions,
     TargetBranch,
     TargetIdentity,
 )
@@ -221,7 +222,7 @@ class RepositoryRecord:
     """
 
     settings: RepositorySettings
-    revisions: tuple[Checkout, Checkout]
+    revisions: Revisions
     deployments: Mapping[str, str]
     ambiguities: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()

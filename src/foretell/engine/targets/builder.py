@@ -18,6 +18,7 @@ from foretell.model.context import (
     AgentRef,
     ApplicationResource,
     DispatchContext,
+    Revisions,
     Side,
     SideBuilder,
     Version,
@@ -262,7 +263,7 @@ class TargetBuilder:
                 head=self._plan.request.github,
                 # Use the base's settings, so that a change can't add an ignore rule for itself.
                 compare=(self._base or self._head).side_builder.deployment.plan.compare,
-                revisions=(base_checkout, source) if base_checkout and source else None,
+                revisions=Revisions(base_checkout, source) if base_checkout and source else None,
                 plans_all=self._plan.request.plans_all,
                 assumption=self._inputs.assumptions.get(target.resource.identifier),
                 amendments=self._inputs.amendments.get(target.key, ()),

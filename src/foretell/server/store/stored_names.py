@@ -54,7 +54,7 @@ def to_stored_names(value: Any) -> Any:
     """
     if isinstance(value, Reason):
         return STORED_REASONS.get(value, value)
-    if type(value) in (list, tuple):
+    if isinstance(value, list | tuple):
         return [to_stored_names(element) for element in value]
     if not is_dataclass(value):
         return value
@@ -81,6 +81,9 @@ def _restore(data: Any, schema: inspect.Type) -> Any:
             return [_restore(element, item_type) for element in data]
         case list(), inspect.TupleType(item_types=item_types):
             return [_restore(*pair) for pair in zip(data, item_types, strict=True)]
+        case list(), inspect.NamedTupleType(fields=members):
+            pairs = zip(data, members, strict=False)  # older rows can lack fields with a default
+            return [_restore(element, member.type) for element, member in pairs]
         case _, inspect.UnionType(types=alternatives):
             # msgspec allows only one alternative for each JSON type, so at most one applies.
             for alternative in alternatives:

@@ -12,7 +12,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
-from foretell.model.context import Checkout, DispatchContext
+from foretell.model.context import Checkout, DispatchContext, Revisions
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
 from foretell.terraform.graph.outputs import UpstreamEffect
@@ -66,7 +66,7 @@ class Change:
         base, head = (make_side(config, checkout=checkout) for checkout in checkouts)
         exists = (self.head.directory / "live/dev" / stack).exists()
         context = make_context("terraform", current=base, proposed=head if exists else None)
-        return replace(context, invocation_id=InvocationId(stack), revisions=checkouts)
+        return replace(context, invocation_id=InvocationId(stack), revisions=Revisions(*checkouts))
 
     async def _run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
         stack = context.invocation_id

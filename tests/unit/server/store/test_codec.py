@@ -80,7 +80,7 @@ def make_strategy(type_: Any) -> st.SearchStrategy[Any]:
         return make_strategy(type_.__supertype__)
     if type_ in LEAF_STRATEGIES:
         return LEAF_STRATEGIES[type_]
-    if isinstance(type_, type) and (is_dataclass(type_) or issubclass(type_, Struct)):
+    if isinstance(type_, type) and (is_dataclass(type_) or issubclass(type_, Struct | tuple)):
         hints = get_type_hints(type_)
         return st.builds(type_, **{name: make_strategy(hint) for name, hint in hints.items()})
     if isinstance(type_, EnumType):
