@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.discovery.ambiguities import Ambiguity
@@ -19,6 +19,19 @@ from foretell.text.wording import join_names
 
 _TEST_FILE = re.compile(r"(?:^|/)(?:ci|tests|e2e|examples?)/")
 _ENVIRONMENT = "{{ environment.name }}"
+
+
+@dataclass(frozen=True, slots=True)
+class PathProposal:
+    """The entry of `discovery.apps.paths` that would confirm the guesses about a path.
+
+    Attributes:
+        path: Relative to the repository, or "" for its root.
+        entry: The YAML value: a list of environments, or a map with `environments` and options.
+    """
+
+    path: str
+    entry: list[Any] | dict[str, Any]
 
 
 class LineProposer:

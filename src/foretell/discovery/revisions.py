@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
@@ -25,6 +24,7 @@ from foretell.discovery.inventory import (
     matches_override,
     read_enabled,
 )
+from foretell.discovery.proposals import PathProposal
 from foretell.discovery.standalone import describe_assumption
 from foretell.discovery.suggestions import Suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -107,8 +107,10 @@ class RevisionInventories:
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
-    proposals: Mapping[str, tuple[str, Any]] | None = None
-    """By identifier: a target's path, and a line for it. None if the deployments are listed."""
+    is_discovered: bool = False
+    """Whether the targets were discovered, because no inventory lists `deployments`."""
+    proposals: Mapping[str, PathProposal] = field(default_factory=dict)
+    """The proposal for each discovered Kubernetes target, by resource identifier."""
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """Maps each target that is guessed to use a chart's defaults to the chart's other targets."""
 
@@ -265,7 +267,9 @@ def add_discovered(
             detail = _describe_defaults(target)
             assumptions[target.identifier] = Assumption(AssumptionKind.DEFAULT_VALUES, detail)
         if target.tool is not Tool.TERRAFORM and target.path in repository.found.proposals:
-            proposals[target.identifier] = target.path, repository.found.proposals[target.path]
+            proposals[target.identifier] = PathProposal(
+                target.path, repository.found.proposals[target.path]
+            )
     newcomers = frozenset(
         target.identifier
         for target in repository.targets
@@ -278,6 +282,7 @@ def add_discovered(
         notes=notes,
         assumptions=assumptions,
         newcomers=newcomers,
+        is_discovered=True,
         proposals=proposals,
         guessed_defaults=_map_guessed_defaults(repository.targets),
     )

@@ -114,7 +114,7 @@ class FallbackRenderer:
         self._dismiss_other_repositories()
 
         declared = {}
-        if self.change.discovery.get("apps"):
+        if self.change.discovery.apps:
             declared = await self.planner.isolation.run(_find_declared_files, self.change)
         self._accept_deployed({path for path, is_deployed in declared.items() if is_deployed})
         await self._assume_this_revision()  # a deployer that names a file outweighs "not deployed"
@@ -123,7 +123,7 @@ class FallbackRenderer:
         self._accept_undeployed({path for path in declared if not (declared[path] and path in new)})
         await self._assume_deployers_are_deployed()
         await self._render_without_deployers()
-        if self.change.proposals is not None:
+        if self.change.is_discovered:
             await self._render_unplanned_sources()
         return self.reports, self.files
 
@@ -189,7 +189,7 @@ class FallbackRenderer:
     @property
     def _ignored(self) -> list[str]:
         exemptions = (path for policy in self.change.policies for path in policy.undeployed_paths)
-        return [*self.change.excluded, *exemptions]
+        return [*self.change.discovery.exclude, *exemptions]
 
     def _find_unrendered_files(self) -> Uses:
         """Return the files that no target reads, or whose deployer can't be followed."""
@@ -321,7 +321,7 @@ class FallbackRenderer:
     def _join_neighbors(self, paths: Sequence[str]) -> Sequence[str]:
         """Return the common directory of many files, unless it has a known deployed path."""
         directory = posixpath.commonpath(paths) if len(paths) > _MAX_SINGLE_FILES else ""
-        deployed = [path for path, _ in (self.change.proposals or {}).values()]
+        deployed = [proposal.path for proposal in self.change.proposals.values()]
         deployed += [file.path for file in self.files if not file.is_unread]
         if directory and not any(is_within(path, {directory}) for path in deployed):
             return [directory]
@@ -386,7 +386,7 @@ def _find_standalone_sources(
 ) -> tuple[Sequence[PlanInputs], StandaloneSources]:
     """Return what to plan for these files. It reads the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
-    settings, origin = DiscoveryModel.model_validate(change.discovery), change.origin
+    settings, origin = change.discovery, change.origin
     settings = settings.model_copy(update={"branch": origin.choose_branch(settings)})
     standalone = find(files, origin.url, settings, uses)
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
@@ -397,7 +397,7 @@ def _find_standalone_sources(
 
 def _find_declared_files(change: PlannedChange) -> dict[str, bool]:
     files = open_checkouts(change.changes.base, change.changes.head)
-    settings = DiscoveryModel.model_validate(change.discovery)
+    settings = change.discovery
     return find_declared_files(files, change.origin.url, settings, change.changes.files)
 
 

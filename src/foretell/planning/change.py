@@ -1,16 +1,18 @@
 """A change to plan, and the coverage of its files once it's planned."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass
 
 from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.proposals import PathProposal
 from foretell.discovery.revisions import RepositoryOrigin
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
+from foretell.inventory.load.read import PackedDiscovery
+from foretell.inventory.load.schema import AppPathModel, DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import ChangedFile
@@ -21,53 +23,72 @@ from foretell.model.summary import PlanReport
 from foretell.planning.blocking import mark_blocking_files
 from foretell.planning.other_files import exempt_other_files
 from foretell.system.reads import Changes
-from foretell.text.nested import get_map
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedChange:
-    """What to plan for the `changes` between `base` and `head`, and how to evaluate it.
+    """The deployments to plan for a change, and the settings and policies that apply to it.
 
-    `inventory_paths` has the inventory's path in the head, and then the one in the base if that
-    differs. They are relative to the repository, and may not exist. `warnings` are about the
-    inventory of a pull request, for the log.
+    `local.py` and `pull_request.py` build it. Settings come from the base revision, so that a
+    change can't exclude or ignore itself.
 
-    `discovery` and `compare` are the base's settings. `inventory_changes` are those of
-    `CommitReport`. `ambiguities`, `assumptions`, `proposals` and `guessed_defaults` are those of
-    `RevisionInventories`. If a pull request changes the policies, `head_policies` has those that
-    apply after its merge. `approvers` has a pull request's approver rules from both revisions.
+    Attributes:
+        changes: The directories of both checkouts, and the files that differ between them.
+        inventory_paths: The path of `foretell.yaml` in the head, followed by the base's path if
+            that differs. They are relative to the repository, and may not exist.
+        workspace: The workspace's slug.
+        all_inputs: The input of each deployment that either revision has.
+        head_policies: The policies that apply after the merge, if a pull request changes them.
+        approvers: The approver rules of both revisions of a pull request.
+        inventory_changes: A line for each change that a pull request makes to the inventory.
+        warnings: Warnings about a pull request's inventory, for the log.
+        is_discovered: Whether discovery guessed the targets, because no inventory lists them.
+            Otherwise, the remaining attributes are empty. Their keys are resource identifiers.
+        ambiguities: The uncertain guesses that concern a changed file.
+        assumptions: The assumption for each target whose deployer or values weren't found.
+        proposals: For each target, the `discovery.apps` entry that would confirm it.
+        guessed_defaults: For each target that is guessed to use a chart's default values, the
+            chart's other targets.
     """
 
     base: Checkout
     head: Checkout
     changes: Changes
+    origin: RepositoryOrigin
     inventory_paths: Sequence[str]
     workspace: str
     all_inputs: Sequence[PlanInputs]
-    policies: Sequence[Policy]
-    ambiguities: Sequence[Ambiguity]
-    origin: RepositoryOrigin
-    discovery: Mapping[str, Any]
+    packed_discovery: PackedDiscovery
     compare: CompareSettings
-    assumptions: Mapping[str, Assumption]
+    policies: Sequence[Policy]
+
+    head_policies: Sequence[Policy] = ()
+    approvers: tuple[ApproverRule, ...] = ()
     inventory_changes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    approvers: tuple[ApproverRule, ...] = ()
-    head_policies: Sequence[Policy] = ()
-    proposals: Mapping[str, tuple[str, Any]] | None = None
-    guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
+
+    is_discovered: bool
+    ambiguities: Sequence[Ambiguity]
+    assumptions: Mapping[str, Assumption]
+    proposals: Mapping[str, PathProposal]
+    guessed_defaults: Mapping[str, frozenset[str]]
 
     @property
-    def excluded(self) -> Sequence[str]:
-        """The globs that discovery leaves out."""
-        return list(self.discovery.get("exclude", ()))
+    def discovery(self) -> DiscoveryModel:
+        """The `discovery` settings, without `overrides`."""
+        return self.packed_discovery.unpack()
 
     @property
-    def undeployed(self) -> Sequence[str]:
-        """Those globs, and the ones that `discovery.apps` gives no environment."""
-        lines = get_map(self.discovery, "apps", "paths")
-        paths = (path.strip("/") for path, line in lines.items() if not line["environments"])
-        return [*self.excluded, *paths]
+    def listed_apps(self) -> Mapping[str, AppPathModel]:
+        """The entries of `discovery.apps.paths`, by path or glob."""
+        apps = self.discovery.apps
+        return apps.paths if apps and apps.paths else {}
+
+    @property
+    def undeployed_globs(self) -> Sequence[str]:
+        """`discovery.exclude`, plus the path of each `discovery.apps` entry with no environment."""
+        paths = [path.strip("/") for path, app in self.listed_apps.items() if not app.environments]
+        return [*self.discovery.exclude, *paths]
 
     @property
     def tag(self) -> str:
@@ -115,8 +136,8 @@ class PlannedChange:
         files = calculator.compute(self.changes.files)
         targets = [rollup for report in reports for rollup in report.targets]
         files = locate_findings(files, targets, self.changes.base, self.changes.head)
-        files = mark_blocking_files(files, self.policies, self.undeployed, self.changes.head)
-        return exempt_other_files(files, targets, is_discovered=self.proposals is not None)
+        files = mark_blocking_files(files, self.policies, self.undeployed_globs, self.changes.head)
+        return exempt_other_files(files, targets, is_discovered=self.is_discovered)
 
 
 def _name_renderer(file_name: str) -> str:

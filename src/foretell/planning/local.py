@@ -110,7 +110,7 @@ async def read_local_change(
 
     provider = CheckoutProvider(make_agent_settings(settings, trusted=True))
     changes = await provider.compare(base.checkout, head.checkout)
-    discovery = (inventories.head if is_edited else inventories.base).discovery
+    discovery = (inventories.head if is_edited else inventories.base).packed_discovery
     return PlannedChange(
         base=base.checkout,
         head=head.checkout,
@@ -121,11 +121,10 @@ async def read_local_change(
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,
-        discovery=discovery.model_dump(
-            mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True
-        ),
+        packed_discovery=discovery.without_overrides(),
         compare=inventories.base.compare,
         assumptions=inventories.assumptions,
+        is_discovered=inventories.is_discovered,
         proposals=inventories.proposals,
         guessed_defaults=inventories.guessed_defaults,
     )

@@ -123,11 +123,10 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         head_policies=proposed.inventory.policies if changes_policies else (),
         ambiguities=configs.planned.ambiguities,
         origin=files.origin,
-        discovery=current.discovery.model_dump(
-            mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True
-        ),
+        packed_discovery=current.packed_discovery.without_overrides(),
         compare=current.compare,
         assumptions=configs.planned.assumptions,
+        is_discovered=configs.planned.is_discovered,
         proposals=configs.planned.proposals,
         guessed_defaults=configs.planned.guessed_defaults,
         inventory_changes=(*weakenings, *inventory_changes),

@@ -10,6 +10,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from foretell.discovery.proposals import PathProposal
 from foretell.discovery.suggestions import (
     Suggestion,
     declare_path,
@@ -24,7 +25,6 @@ from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
-from foretell.text.nested import get_map
 
 _CLUSTER_KEYS = ("apiVersions", "kubeVersion")
 _ENDED_BY_LINE = (Reason.RENDERED_STANDALONE, Reason.DEFAULT_VALUES)
@@ -36,7 +36,7 @@ def collect_suggestions(
     change: PlannedChange, targets: Sequence[TargetRollup], for_files: Sequence[str]
 ) -> InventorySuggestions | None:
     """Return the block, or None if no setting helps. `for_files` are from `make_suggestion`."""
-    if change.proposals is None:
+    if not change.is_discovered:
         return None  # the inventory lists its deployments, so it has no `discovery`
     suggestions = [
         *(ambiguity.suggestion for ambiguity in change.ambiguities),
@@ -50,7 +50,7 @@ def collect_suggestions(
             suggestions += settings
 
     merged = merge_suggestions(suggestions)
-    declared = get_map(change.discovery, "apps", "paths")
+    declared = change.listed_apps
     if lines := _propose_lines(change.proposals, targets, declared):
         merged.setdefault("apps", {"paths": {}})["paths"].update(lines)
         is_needed |= any(is_unknown(rollup.diagnostics) for rollup in targets)
@@ -119,7 +119,7 @@ def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
 
 
 def _propose_lines(
-    proposals: Mapping[str, tuple[str, Any]],
+    proposals: Mapping[str, PathProposal],
     targets: Sequence[TargetRollup],
     declared: Container[str],
 ) -> dict[str, Any]:
@@ -129,7 +129,8 @@ def _propose_lines(
     for rollup in targets:
         if rollup.target.resource_identifier not in proposals:
             continue
-        path, line = proposals[rollup.target.resource_identifier]
+        proposal = proposals[rollup.target.resource_identifier]
+        path, line = proposal.path, proposal.entry
         for diagnostic in _list_warnings(rollup):
             has_failed = (
                 diagnostic.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING)

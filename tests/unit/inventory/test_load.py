@@ -405,7 +405,7 @@ def test_the_old_key_for_stack_paths_is_read_with_a_warning() -> None:
     new = parse_inventory({"a.yaml": text})
     old = parse_inventory({"a.yaml": text.replace("paths", "folders")})
 
-    assert old.discovery_settings == new.discovery_settings
+    assert old.packed_discovery == new.packed_discovery
     assert not new.warnings
     (warning,) = old.warnings
     assert str(warning).startswith("a.yaml:3")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from pydantic import ValidationError
 
@@ -56,6 +56,29 @@ _OLD_VARIABLE = re.compile(rf"(?<![\w./]){OLD_DIRECTORY_VARIABLE}\.(?:name|path)
 
 
 @dataclass(frozen=True, slots=True)
+class PackedDiscovery:
+    """The `discovery` settings in a form that can leave the sandbox, unlike a pydantic model."""
+
+    _fields: Mapping[str, object] = field(default_factory=dict)
+
+    @classmethod
+    def pack(cls, settings: DiscoveryModel) -> Self:
+        """Pack the settings, and preserve which of them were set explicitly."""
+        return cls(settings.model_dump(by_alias=True, exclude_unset=True))
+
+    def unpack(self) -> DiscoveryModel:
+        """Return the typed settings. Each call validates them again."""
+        return DiscoveryModel.model_validate(self._fields)
+
+    def without_overrides(self) -> Self:
+        """Return the settings without `overrides`, which configure the discovered deployments."""
+        fields = self.unpack().model_dump(
+            mode="json", by_alias=True, exclude={"overrides"}, exclude_unset=True
+        )
+        return type(self)(fields)
+
+
+@dataclass(frozen=True, slots=True)
 class LoadedInventory:
     """An inventory with its workspace and the results of its checks.
 
@@ -73,7 +96,7 @@ class LoadedInventory:
     jq_expressions: tuple[tuple[str, Problem], ...] = ()
     targets: TargetsBySlug = field(default_factory=dict)
     lists_deployments: bool = False
-    discovery_settings: Mapping[str, object] = field(default_factory=dict)
+    packed_discovery: PackedDiscovery = field(default_factory=PackedDiscovery)
     has_discovery_key: bool = False
     compare: CompareSettings = COMPARE_ALL
     environment_order: tuple[str, ...] = ()
@@ -82,8 +105,8 @@ class LoadedInventory:
 
     @property
     def discovery(self) -> DiscoveryModel:
-        """The settings for discovery. The field is plain data, so that it can leave a sandbox."""
-        return DiscoveryModel.model_validate(self.discovery_settings)
+        """The settings for discovery."""
+        return self.packed_discovery.unpack()
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,9 +223,8 @@ def _parse_files(
         warnings=tuple(_find_old_keys(sources)),
         jq_expressions=jq_expressions,
         lists_deployments=parsed.lists_deployments,
-        discovery_settings=next(
-            (model.model_dump(by_alias=True, exclude_unset=True) for *_, model in parsed.discovery),
-            {},
+        packed_discovery=next(
+            (PackedDiscovery.pack(model) for *_, model in parsed.discovery), PackedDiscovery()
         ),
         has_discovery_key=bool(parsed.discovery),
         compare=parsed.compare,
