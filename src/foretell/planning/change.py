@@ -1,4 +1,4 @@
-"""A change to plan, and the coverage of its files once it's planned."""
+"""The input for planning a commit."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -6,22 +6,14 @@ from dataclasses import dataclass
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.revisions import RepositoryOrigin
-from foretell.engine.coverage.calculator import CoverageCalculator
-from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import AppPathModel, DiscoveryModel
-from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.approvers import ApproverRule
-from foretell.model.commit import ChangedFile
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import CompareSettings, Policy
-from foretell.model.summary import PlanReport
-from foretell.planning.blocking import mark_blocking_files
-from foretell.planning.other_files import exempt_other_files
 from foretell.system.reads import Changes
 
 
@@ -92,7 +84,7 @@ class PlannedChange:
 
     @property
     def tag(self) -> str:
-        """The version to plan. Uncommitted files get the base's, so that it isn't a change."""
+        """The version to plan. Uncommitted files reuse the base's, so the tag causes no diff."""
         return self.head.revision or self.base.revision
 
     def select_deployments(self, slug: str) -> tuple[list[PlanInputs], list[PlanInputs]]:
@@ -100,46 +92,19 @@ class PlannedChange:
 
         Raises InvalidRequest if there is no such deployment.
         """
-        selected, others = [], []
+        selected = []
+        others = []
         for inputs in self.all_inputs:
             if slug in ("", inputs.deployment.slug):
                 selected.append(inputs)
             else:
                 others.append(inputs)
+
         if slug and not selected:
             available = ", ".join(inputs.deployment.slug for inputs in others) or "none"
             raise InvalidRequest(f"the inventory has no deployment {slug!r} (it has: {available})")
         return selected, others
 
     def get_inputs(self, slug: str) -> PlanInputs:
-        """Return the inputs of one of its deployments."""
+        """Return the inputs of the deployment `slug`, which must exist."""
         return next(inputs for inputs in self.all_inputs if inputs.deployment.slug == slug)
-
-    def list_open_ambiguities(self, reports: Sequence[PlanReport]) -> tuple[str, ...]:
-        """Return the ambiguities, except those that a target's result already reports."""
-        assumed_paths, asked = set[tuple[str, ...]](), set[str]()
-        for report in reports:
-            for rollup in report.targets:
-                asked.update(diagnostic.detail for diagnostic in rollup.diagnostics)
-                if rollup.assumptions:
-                    assumed_paths.add((rollup.target.resource_name,))
-        texts = []
-        for ambiguity in self.ambiguities:
-            if ambiguity.paths not in assumed_paths and ambiguity.text not in asked:
-                texts.append(ambiguity.text)
-        return tuple(texts)
-
-    def compute_coverage(self, reports: Sequence[PlanReport]) -> tuple[ChangedFile, ...]:
-        """Return an entry for each changed file, given the finished report of each deployment."""
-        checkouts = ComparedCheckouts(self.changes.base, self.changes.head, _name_renderer)
-        calculator = CoverageCalculator(reports, self.all_inputs, checkouts, self.inventory_paths)
-        files = calculator.compute(self.changes.files)
-        targets = [rollup for report in reports for rollup in report.targets]
-        files = locate_findings(files, targets, self.changes.base, self.changes.head)
-        files = mark_blocking_files(files, self.policies, self.undeployed_globs, self.changes.head)
-        return exempt_other_files(files, targets, is_discovered=self.is_discovered)
-
-
-def _name_renderer(file_name: str) -> str:
-    renderer = find_file_renderer(file_name)
-    return renderer.name if renderer else ""

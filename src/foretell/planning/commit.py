@@ -1,11 +1,11 @@
-"""How a commit is planned: on a laptop, in a pipeline, on a server and from Python (ADR 51).
+"""Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 51).
 
-A server spreads the first round over its workers, and then calls `conclude_commit`. All others call
-`plan_commit`. No step edits a verdict: if it learns something about a target, it plans that target
-again.
+The *first round* plans each target that the inventory lists, or that discovery has found. An agent
+renders and compares both revisions, and reports which changed files the target reads. Later rounds
+check for reverts, and render the files that no target has read.
 
-`report/layout.py` chooses what to say about the result, and `report/markdown/commit.py` writes the
-comment. `forges/pipeline.py` posts it in a pipeline, and `forges/github/reporter.py` on a server.
+A server spreads the first round over its workers, and then calls `conclude_commit`. All other
+callers use `plan_commit`. No round edits a verdict: with new information, it plans a target again.
 """
 
 from collections.abc import Sequence
@@ -13,13 +13,13 @@ from dataclasses import replace
 
 from foretell.model.commit import CommitReport
 from foretell.model.summary import PlanReport
-from foretell.planning.assumptions import (
-    FallbackRenderer,
-    remove_unproven_targets,
-    remove_unused_defaults,
-)
 from foretell.planning.change import PlannedChange
+from foretell.planning.coverage import compute_coverage
+from foretell.planning.fallback.draft import DraftReport
+from foretell.planning.fallback.renderer import FallbackRenderer
+from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
 from foretell.planning.planner import Planner
+from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.suggestions import collect_suggestions
 from foretell.report.risk import assess_risk
@@ -32,10 +32,6 @@ async def plan_commit(
 
     Raises InvalidRequest if there is no such deployment. The errors of targets are in the report.
     """
-    # 1. Plan each target that the inventory lists, or that discovery has found. An agent renders
-    # and compares both sides, and says which changed files the target reads. For Flux and Argo CD,
-    # that's `ManifestsAgent` in `kubernetes/gitops/`. For Terraform, see `terraform/local/`.
-    # `engine/outcomes/evaluation.py` then turns findings and rules into verdicts.
     selected, others = change.select_deployments(deployment)
     first_round = await planner.plan(selected, peers=others)
     return await conclude_commit(change, planner, first_round, is_whole=not others)
@@ -44,42 +40,60 @@ async def plan_commit(
 async def conclude_commit(
     change: PlannedChange, planner: Planner, first_round: Sequence[PlanReport], *, is_whole: bool
 ) -> CommitReport:
-    """Return the report of a commit, given that of each deployment from the first round.
+    """Run the later rounds, and return the report of the commit.
 
-    Unless it `is_whole`, the first round has left out some deployments.
+    Args:
+        first_round: The report of each planned deployment.
+        is_whole: Whether the first round included all targets. Otherwise, a file that seems unread
+            may belong to one of the others, so it gets no fallback render.
     """
-    # 2. A change of an immutable field blocks, unless it only reverts a recent commit.
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
 
-    # 3. Say for each changed file which targets read it, or why none does. A target that may not
-    # be deployed at all can't prove that a file changes nothing.
+    # This has to precede the coverage, so that a wrongly guessed target covers no file.
     reports = remove_unused_defaults(change, reports)
     if is_whole:
         reports = remove_unproven_targets(change, reports)
-    files = await planner.isolation.run(change.compute_coverage, reports)
 
-    # 4. Render the files that are left on an assumption. Only a plan of all deployments knows
-    # which those are.
-    fallback_renderer = FallbackRenderer(change, planner, reports, files)
+    files = await planner.isolation.run(compute_coverage, change, reports)
+    draft = DraftReport(reports, files)
     if is_whole:
-        reports, files = await fallback_renderer.render_remaining_files()
+        await FallbackRenderer(change, planner, draft).render_remaining_files()
 
-    # 5. Sum it all up in one word, by which a workflow may merge the commit. A server assesses
-    # the risk again whenever it reads the report, because an override can change it. Also offer
-    # the settings that would resolve its diagnostics.
+    approvals = {
+        result_id: result.approval
+        for result_id, result in planner.results.items()
+        if result.approval
+    }
     report = CommitReport(
-        planner.request.tag,
-        _omit_emptied_deployments(reports, first_round),
-        files,
-        change.list_open_ambiguities(reports),
+        tag=planner.request.tag,
+        plans=_omit_emptied_deployments(draft.reports, first_round),
+        files=draft.files,
+        ambiguities=_list_open_ambiguities(change, draft.reports),
         inventory_changes=change.inventory_changes,
         is_whole=is_whole,
-        approvals={
-            id: result.approval for id, result in planner.results.items() if result.approval
-        },
+        approvals=approvals,
     )
-    suggestions = collect_suggestions(change, report.targets, fallback_renderer.suggestions)
+
+    suggestions = collect_suggestions(change, report.targets, draft.suggestions)
+    # A server assesses the risk again whenever it reads the report, as an override can change it.
     return replace(report, risk=assess_risk(report), suggestions=suggestions)
+
+
+def _list_open_ambiguities(change: PlannedChange, reports: Sequence[PlanReport]) -> tuple[str, ...]:
+    """Return discovery's uncertain guesses, except those that a target's result already reports."""
+    reported_texts = set[str]()
+    assumed_paths = set[str]()
+    for rollup in list_targets(reports):
+        reported_texts.update(diagnostic.detail for diagnostic in rollup.diagnostics)
+        if rollup.assumptions:
+            assumed_paths.add(rollup.target.resource_name)
+
+    texts = []
+    for ambiguity in change.ambiguities:
+        is_assumed = len(ambiguity.paths) == 1 and ambiguity.paths[0] in assumed_paths
+        if not is_assumed and ambiguity.text not in reported_texts:
+            texts.append(ambiguity.text)
+    return tuple(texts)
 
 
 def _omit_emptied_deployments(
@@ -87,5 +101,7 @@ def _omit_emptied_deployments(
 ) -> tuple[PlanReport, ...]:
     """Return the reports, sorted by slug, without those that have lost all their targets."""
     always_empty = {report.deployment_slug for report in first_round if not report.targets}
-    kept = [item for item in reports if item.targets or item.deployment_slug in always_empty]
+    kept = [
+        report for report in reports if report.targets or report.deployment_slug in always_empty
+    ]
     return tuple(sorted(kept, key=lambda report: report.deployment_slug))

@@ -2,7 +2,7 @@
 
 An assumed render can show a change, but proves nothing. So its findings don't block, and it's
 incomplete input for a mandatory rule. An error blocks only if no deployer could avoid it.
-`planning/assumptions.py` decides what to assume.
+`planning/fallback/` decides what to assume.
 """
 
 from collections.abc import Sequence

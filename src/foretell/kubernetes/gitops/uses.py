@@ -1,6 +1,6 @@
 """Record how an application's sources use changed files, and which deployers can't be followed.
 
-`planning/assumptions.py` uses that to render those files by other means.
+`planning/fallback/` uses that to render those files by other means.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Recognize deployers that read another repository with the same layout as this one.
+"""Recognize Flux and Argo CD objects ("deployers") that read another repository.
 
     Application shop    github.com/acme/shop        envs/north    this repository
     Application other   github.com/acme/warehouse   envs/north    a path of the same name
@@ -12,11 +12,28 @@ from collections.abc import Sequence
 
 from foretell.model.result import SourceUse
 from foretell.model.rollup import TargetRollup
+from foretell.planning.fallback.draft import (
+    DraftReport,
+    is_only_unknown_for,
+)
 from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
 
 
-def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
+def dismiss_other_repositories(draft: DraftReport) -> set[str]:
+    """Remove the targets that only seem to read some changed files, and return those files."""
+    targets = draft.targets
+    notes = _find_foreign_files(targets)
+    paths = set(notes)
+
+    draft.remove_targets(
+        {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
+    )
+    draft.add_notes(notes)
+    return paths
+
+
+def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
     """Return the changed files that are only uncertain because of such deployers, each with a note.
 
     A path counts only if its own deployer shows a change, so this never leads to "No changes".
@@ -29,11 +46,12 @@ def find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
 
     notes: dict[str, str] = {}
     uncertain = set[str]()
-    for use in (use for rollup in targets for use in rollup.uses):
-        if _has_unknown_repository(use) and use.main_path in own_paths:
-            notes |= dict.fromkeys(use.files, _describe(use))
-        elif use.diagnostic:
-            uncertain.update(use.files)
+    for rollup in targets:
+        for use in rollup.uses:
+            if _has_unknown_repository(use) and use.main_path in own_paths:
+                notes |= dict.fromkeys(use.files, _describe(use))
+            elif use.diagnostic:
+                uncertain.update(use.files)
     return {path: note for path, note in notes.items() if path not in uncertain}
 
 

@@ -1,0 +1,91 @@
+"""Decide for each changed file whether the plan covers it, warns about it, or blocks on it.
+
+`engine/coverage/` finds the targets that read each file. This module applies the policies to the
+*unread* files, which no target reads, and exempts those that deploy nothing.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from foretell.engine.coverage.calculator import CoverageCalculator
+from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.inputs import InputType
+from foretell.engine.coverage.lines import locate_findings
+from foretell.kubernetes.renderers import find_file_renderer
+from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.result import SourceUse
+from foretell.model.summary import PlanReport
+from foretell.planning.change import PlannedChange
+from foretell.planning.reports import list_targets, list_uses
+from foretell.text.globs import matches_any
+
+_UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
+"""Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
+
+
+def compute_coverage(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> tuple[ChangedFile, ...]:
+    """Return an entry for each changed file. Run this in the sandbox: it parses the files."""
+    changes = change.changes
+    checkouts = ComparedCheckouts(changes.base, changes.head, _name_renderer)
+    calculator = CoverageCalculator(reports, change.all_inputs, checkouts, change.inventory_paths)
+    files = calculator.compute(changes.files)
+    files = locate_findings(files, list_targets(reports), changes.base, changes.head)
+
+    # Blocking comes first, because a file that blocks is never exempt.
+    files = _mark_blocking_files(files, change)
+    excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
+    return tuple(_exempt_if_undeployed(file, excluded_by) for file in files)
+
+
+def _name_renderer(file_name: str) -> str:
+    renderer = find_file_renderer(file_name)
+    return renderer.name if renderer else ""
+
+
+def _mark_blocking_files(
+    files: Sequence[ChangedFile], change: PlannedChange
+) -> tuple[ChangedFile, ...]:
+    """Block on the files that may deploy objects which no mandatory rule has seen (ADR 30).
+
+    Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
+    policy has to exempt it. A deleted file never blocks.
+    """
+    undeployed_globs = change.undeployed_globs
+    exemptions_per_policy = []
+    for policy in change.policies:
+        if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules):
+            exemptions_per_policy.append((*undeployed_globs, *policy.undeployed_paths))
+
+    marked = []
+    for file in files:
+        may_deploy = file.may_have_objects and os.path.lexists(change.changes.head / file.path)
+        is_exempt = all(matches_any(file.path, globs) for globs in exemptions_per_policy)
+        marked.append(replace(file, blocks=may_deploy and not is_exempt))
+    return tuple(marked)
+
+
+def _find_excluded_files(uses: Sequence[SourceUse], *, is_discovered: bool) -> dict[str, str]:
+    """Map each file that is left out on purpose to the object or target that excludes it."""
+    excluded_by: dict[str, str] = {}
+    for use in uses:
+        if use.deployer:
+            excluded_by |= dict.fromkeys(use.excluded_files, use.deployer)
+        elif not is_discovered:  # the exclusions of a discovered target are only a guess
+            excluded_by |= dict.fromkeys(use.excluded_files, "its target")
+    return excluded_by
+
+
+def _exempt_if_undeployed(file: ChangedFile, excluded_by: Mapping[str, str]) -> ChangedFile:
+    if not file.is_unread or file.blocks:
+        return file
+
+    if deployer := excluded_by.get(file.path):
+        note = f"it isn't deployed, because {deployer} excludes it"
+        return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
+    if file.input_type in _UNLIKELY_INPUTS:
+        # It stays unread, because a fallback render may still find a source that reads it.
+        return replace(file, coverage=Coverage.NO_INPUT, note="")
+    return file

@@ -1,0 +1,115 @@
+"""The report of a commit, while fallback renders add targets to it and remove others.
+
+Suppose that a target is Unknown only because its *deployer*, a Flux or Argo CD object, tracks a
+tag. If a fallback render shows the change to the same files, it replaces that target. A target that
+a policy rule blocks is never replaced, because an assumption must not unblock a change.
+"""
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
+
+from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.plan import TargetId
+from foretell.model.result import SourceUse
+from foretell.model.rollup import (
+    TargetRollup,
+    detach_application,
+)
+from foretell.model.summary import PlanReport
+from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
+from foretell.report.changes.change_groups import is_blocked
+
+
+@dataclass(slots=True)
+class DraftReport:
+    """The report of each deployment, and the coverage of each changed file.
+
+    Attributes:
+        suggestions: The settings that would cover the remaining files, from `make_suggestion`.
+    """
+
+    reports: Sequence[PlanReport]
+    files: tuple[ChangedFile, ...]
+    suggestions: list[str] = field(default_factory=list)
+
+    @property
+    def targets(self) -> list[TargetRollup]:
+        return list_targets(self.reports)
+
+    @property
+    def uses(self) -> list[SourceUse]:
+        return list_uses(self.reports)
+
+    def remove_targets(self, ids: Set[TargetId]) -> None:
+        """Remove targets, and leave the coverage of their files unchanged."""
+        self.reports = remove_targets(self.reports, ids)
+
+    def add_targets(self, report: PlanReport, new_targets: Sequence[TargetRollup]) -> None:
+        """Add targets to the deployment of `report`, and remove the targets that they supersede.
+
+        If the draft lacks that deployment, `report` is added first.
+        """
+        reports_by_slug = {existing.deployment_slug: existing for existing in self.reports}
+        report = reports_by_slug.get(report.deployment_slug, report)
+        superseded = self._find_superseded(report, new_targets)
+
+        targets = [*report.targets, *map(detach_application, new_targets)]
+        reports_by_slug[report.deployment_slug] = replace_targets(report, targets)
+        self.reports = remove_targets(list(reports_by_slug.values()), superseded)
+        self.files = tuple(_add_readers(file, new_targets) for file in self.files)
+
+    def add_notes(self, notes_by_path: Mapping[str, str]) -> None:
+        """Attach notes to files, which also raises the commit's risk to at least `review`."""
+        files = []
+        for file in self.files:
+            note = notes_by_path.get(file.path)
+            files.append(replace(file, note=note, is_only_input=False) if note else file)
+        self.files = tuple(files)
+
+    def _find_superseded(
+        self, report: PlanReport, new_targets: Sequence[TargetRollup]
+    ) -> set[TargetId]:
+        superseded = set()
+        replanned = {identify_across_rounds(rollup) for rollup in new_targets}
+        for rollup in report.targets:
+            if identify_across_rounds(rollup) in replanned and not is_blocked(rollup):
+                superseded.add(rollup.target.id)
+
+        rendered_files = {path for rollup in new_targets for path in rollup.changed_files}
+        for rollup in self.targets:
+            if is_only_unknown_for(rollup, rendered_files):
+                superseded.add(rollup.target.id)
+        return superseded
+
+
+def identify_across_rounds(rollup: TargetRollup) -> tuple[str, bool]:
+    """Return a key that, unlike the id, stays the same when the target is planned again."""
+    # A target is planned under both configs if the pull request edits its config.
+    return rollup.target.ref, rollup.target.is_base_config
+
+
+def lacks_only_deployers(rollup: TargetRollup) -> bool:
+    """Return whether a target is Unknown only because some deployers can't be followed."""
+    invocations = rollup.target.invocations
+    return bool(invocations) and all(
+        invocation.evidence.lacks_only_deployers for invocation in invocations
+    )
+
+
+def is_only_unknown_for(rollup: TargetRollup, paths: Set[str]) -> bool:
+    """Return whether a target only reports that it can't follow the deployers of these files."""
+    if rollup.resources or is_blocked(rollup) or not lacks_only_deployers(rollup):
+        return False
+    return bool(rollup.changed_files) and rollup.changed_files <= paths
+
+
+def _add_readers(file: ChangedFile, targets: Sequence[TargetRollup]) -> ChangedFile:
+    readers = [rollup.target.id for rollup in targets if file.path in rollup.changed_files]
+    if not readers:
+        return file
+    if file.blocks:  # an assumption doesn't satisfy a mandatory rule
+        return replace(file, is_unread=False)
+
+    return replace(
+        file, coverage=Coverage.PLANNED, note="", is_unread=False, targets=(*file.targets, *readers)
+    )

@@ -1,0 +1,124 @@
+"""Remove the targets that discovery guessed, if their results would be misleading.
+
+Discovery only reads files. Some wrong guesses show only in a render, so this runs after all targets
+are planned. Each `TargetRollup` holds the results of one target.
+"""
+
+import os
+from collections.abc import Sequence, Set
+
+from foretell.discovery.target import Tool
+from foretell.model.diagnostic import AssumptionKind, is_unknown
+from foretell.model.result import Status
+from foretell.model.rollup import (
+    TargetRollup,
+)
+from foretell.model.summary import PlanReport
+from foretell.planning.change import PlannedChange
+from foretell.planning.reports import list_targets, remove_targets
+from foretell.reasons import Reason
+from foretell.report.changes.change_groups import is_blocked
+
+
+def remove_unproven_targets(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> list[PlanReport]:
+    """Remove the results that a directory can't prove if no Flux or Argo CD object deploys it.
+
+    These are "No changes" for a changed file, and the deletion of a plain manifest's objects. The
+    files then count as unread, and `fallback/` handles them.
+    """
+    unproven = set()
+    for rollup in list_targets(reports):
+        assumption = change.assumptions.get(rollup.target.resource_identifier)
+        if assumption is None or assumption.kind is not AssumptionKind.NO_DEPLOYER:
+            continue
+        if not rollup.changed_files or is_blocked(rollup):
+            continue
+
+        is_plain = rollup.agents[0].invocation.agent.name == Tool.MANIFESTS
+        head_files = [change.changes.head / path for path in rollup.changed_files]
+        only_deletes = not any(map(os.path.lexists, head_files))
+        if rollup.has_changes is False or (is_plain and only_deletes):
+            unproven.add(rollup.target.id)
+
+    return remove_targets(reports, unproven)
+
+
+def remove_unused_defaults(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> list[PlanReport]:
+    """Remove the targets that render a chart's defaults, and would only add an error or Unknown.
+
+    Unless a chart has a values file for production, discovery also plans its defaults, because
+    production often uses them. But many charts only work with one of their values files:
+
+        charts/web/
+        ├── values.yaml         lacks the required `host`: fails at the base, and is removed
+        ├── values-eu.yaml      renders
+        └── values-us.yaml      renders
+    """
+    targets = list_targets(reports)
+
+    unused = set()
+    for identifier, sibling_identifiers in change.guessed_defaults.items():
+        siblings = _select_with_applications(targets, sibling_identifiers)
+        if not any(_renders(sibling) for sibling in siblings if not sibling.target.parent_id):
+            continue
+
+        is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
+        for rollup in _select_with_applications(targets, {identifier}):
+            is_redundant = is_shown_elsewhere and _only_lacks_values(rollup)
+            if is_redundant or _cannot_render_without_values(rollup):
+                unused.add(rollup.target.id)
+
+    applications = {rollup.target.id for rollup in targets if rollup.target.parent_id in unused}
+    return remove_targets(reports, unused | applications)
+
+
+def _select_with_applications(
+    targets: Sequence[TargetRollup], identifiers: Set[str]
+) -> list[TargetRollup]:
+    """Return the targets with these resource identifiers, and the applications that they deploy."""
+    ids = {
+        rollup.target.id for rollup in targets if rollup.target.resource_identifier in identifiers
+    }
+    return [
+        rollup for rollup in targets if rollup.target.id in ids or rollup.target.parent_id in ids
+    ]
+
+
+def _renders(rollup: TargetRollup) -> bool:
+    """Return whether the chart itself renders. An error with a subject concerns another source."""
+    errors = (Reason.OLD_ERROR, Reason.NEW_ERROR)
+    has_error = any(
+        diagnostic.reason in errors and not diagnostic.subject for diagnostic in rollup.diagnostics
+    )
+    return rollup.status is Status.COMPLETED and not has_error
+
+
+def _cannot_render_without_values(rollup: TargetRollup) -> bool:
+    """Return whether the defaults fail at the base, or give no definite result.
+
+    The latter counts for a new chart, and for one that already needs placeholders at the base.
+    """
+    if rollup.has_crashed:
+        return False
+
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
+    if Reason.OLD_ERROR in reasons or Reason.REPAIRED in reasons:
+        return True
+
+    # A render with placeholders is still worth showing if it has a definite diff.
+    needs_placeholders = any(
+        diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_preexisting
+        for diagnostic in rollup.diagnostics
+    )
+    is_new = rollup.target.change == "new"
+    return (is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
+
+
+def _only_lacks_values(rollup: TargetRollup) -> bool:
+    """Return whether a changed template is turned off in the defaults."""
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics if is_unknown([diagnostic])}
+    return not rollup.resources and reasons == {Reason.UNSEEN_CHANGE}
