@@ -1,0 +1,156 @@
+"""Find a pull request's targets under its own config, and under the base's (ADR 30).
+
+A *config* is one way to derive the targets of both revisions: a list of deployments, or discovery
+with certain settings. If only the head's config were planned, a pull request could hide a change:
+
+- It edits `apps/web`, and adds that path to `discovery.exclude`. The base's settings still find it.
+- It adds files that make discovery drop or rename a target. Discovery in the base's files alone
+  still finds that *lost* target.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.discovery.revisions import (
+    DiscoveredRepository,
+    RepositoryOrigin,
+    RevisionInventories,
+    add_discovered,
+    differ_in_more_than_stacks,
+    discover_repository,
+    pair_listed_inventories,
+)
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.inventory.changes import compare_inventories
+from foretell.inventory.load import LoadedInventory
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
+from foretell.model.inventory import InventoryKind
+from foretell.system.reads import Changes
+
+_HEAD = 1
+"""The head's index in `RepositoryFiles.revisions`."""
+_SAME_RENDERER = {Tool.APP_OF_APPS: Tool.HELM, Tool.KUSTOMIZE: Tool.MANIFESTS}
+_MARKER_FILES: dict[Tool, Sequence[str]] = {
+    Tool.HELM: ["Chart.yaml"],
+    Tool.APP_OF_APPS: ["Chart.yaml"],
+    Tool.KUSTOMIZE: KUSTOMIZATION_FILES,
+}
+"""Without one of these files, a directory is no longer such a target."""
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequestConfigs:
+    """The inventories of both revisions, under each config.
+
+    Attributes:
+        head_config: The same object as the first base config, unless the pull request edits it.
+        base_configs: The base's config, followed by one for the lost targets if there are any.
+    """
+
+    head_config: RevisionInventories
+    base_configs: Sequence[RevisionInventories]
+
+    @property
+    def differ(self) -> bool:
+        return self.head_config is not self.base_configs[0] or len(self.base_configs) > 1
+
+
+def find_configs(
+    base: LoadedInventory, head: LoadedInventory, changes: Changes, origin: RepositoryOrigin
+) -> PullRequestConfigs:
+    """Return the configs, given each revision's `foretell.yaml`."""
+    if base.lists_deployments:
+        unchanged = RevisionInventories(base, base)
+        if head.lists_deployments and _differ_at_most_in_policies(base, head):
+            return PullRequestConfigs(unchanged, [unchanged])
+        base_configs: Sequence[RevisionInventories] = [unchanged]
+    else:
+        discovered = _discover_configs(base, head, changes, origin)
+        if not head.lists_deployments:
+            return discovered
+        base_configs = discovered.base_configs
+
+    head_config = pair_listed_inventories(base, head, changes.base, changes.head)
+    return PullRequestConfigs(head_config, base_configs)
+
+
+def _differ_at_most_in_policies(base: LoadedInventory, head: LoadedInventory) -> bool:
+    changes = compare_inventories(base.inventory, head.inventory)
+    return all(change.kind is InventoryKind.POLICY for change in changes)
+
+
+def _discover_configs(
+    base: LoadedInventory, head: LoadedInventory, changes: Changes, origin: RepositoryOrigin
+) -> PullRequestConfigs:
+    files = open_checkouts(changes.base, changes.head)
+    # Otherwise, the head could pass off another repository as this one.
+    pinned_settings = base.discovery.model_dump(
+        include={"branch", "repo_aliases", "allowed_sources"}
+    )
+
+    def discover_both_revisions(settings: DiscoveryModel) -> DiscoveredRepository:
+        return discover_repository(
+            files,
+            origin,
+            settings.model_copy(update=pinned_settings),
+            stack_lists=(base.discovery.stacks, head.discovery.stacks),
+            app_lists=(base.discovery.apps, head.discovery.apps),
+        )
+
+    def make_config(repository: DiscoveredRepository) -> RevisionInventories:
+        return add_discovered(RevisionInventories(base, base), files, repository)
+
+    base_tree, head_tree = files.revisions
+    in_base = discover_repository(RepositoryFiles([base_tree]), origin, base.discovery)
+    in_both = discover_both_revisions(base.discovery)
+    base_configs = [make_config(in_both)]
+
+    lost = list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths))
+    if lost:
+        restored = [replace(target, revision=_HEAD) for target in lost]
+        base_configs.append(make_config(replace(in_both, targets=[*lost, *restored])))
+
+    head_config = base_configs[0]
+    if differ_in_more_than_stacks(base.discovery, head.discovery):
+        head_config = make_config(discover_both_revisions(head.discovery))
+    return PullRequestConfigs(head_config, base_configs)
+
+
+def _find_lost_targets(
+    in_base: Iterable[DiscoveredTarget],
+    in_both: Sequence[DiscoveredTarget],
+    head_paths: frozenset[str],
+) -> Iterator[DiscoveredTarget]:
+    """Yield the base's targets that the head's files would hide, rename or give other values."""
+    head_names = {target.names for target in in_both if target.revision == _HEAD}
+    # A target that the head lacks isn't hidden, because the plan shows its removal.
+    planned = {
+        _identify(target): target
+        for target in in_both
+        if target.revision == _HEAD or target.names not in head_names
+    }
+
+    for target in in_base:
+        if not _has_its_files(target, head_paths):
+            continue
+
+        secrets = tuple(path for path in target.cluster_secrets if path in head_paths)
+        counterpart = planned.get(_identify(target))
+        if counterpart is None or not set(secrets).issubset(counterpart.cluster_secrets):
+            yield replace(target, cluster_secrets=secrets)
+
+
+def _identify(target: DiscoveredTarget) -> tuple[object, ...]:
+    """Return a key that is equal for targets that have the same names, and render alike."""
+    tool = _SAME_RENDERER.get(target.tool, target.tool)
+    return target.names, tool, target.path, target.files, target.variant.state
+
+
+def _has_its_files(target: DiscoveredTarget, paths: frozenset[str]) -> bool:
+    marker_names = _MARKER_FILES.get(target.tool, ())
+    markers = [posixpath.join(target.path, name) for name in marker_names] or [target.path]
+    inputs = [*target.files, *target.variant.backend_files]
+    return any(marker in paths for marker in markers) and paths.issuperset(inputs)
