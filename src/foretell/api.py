@@ -55,12 +55,18 @@ def plan(
 ) -> Report:
     """Compare two revisions of the git repository at `path`, as `foretell plan --local` does.
 
-    `head` defaults to the files as they are now, and `base` to its merge base with the default
-    branch. `inventory` is relative to `path`. Without `validate`, no API server checks the objects.
-    The repository is trusted: its inventory can read this process's environment, and run Terraform.
+    Prints nothing. The repository is trusted: its inventory can read this process's environment,
+    and run Terraform.
 
-    Prints nothing. The errors of single targets are in the report. Raises a `ForetellError` if the
-    repository, a revision, the inventory or a setting can't be read, or inside an event loop.
+    Args:
+        base: Defaults to the head's merge base with the default branch.
+        head: Defaults to the files as they are now, including uncommitted changes.
+        inventory: The config file, relative to `path`. Defaults to `foretell.yaml`.
+        validate: Whether a private Kubernetes API server validates the changed objects.
+
+    Raises:
+        ForetellError: The repository, a revision, the inventory or a setting can't be read, or an
+            event loop is running. The errors of single targets are in the report instead.
     """
     if _is_in_event_loop():
         raise InvalidRequest("plan() would block the running event loop: await plan_async()")
@@ -80,13 +86,21 @@ async def plan_async(
     """Like `plan`, in the caller's event loop. Canceling it stops the tools that it started."""
     if not os.path.isdir(path):
         raise InvalidRequest(f"{os.fspath(path)} isn't a directory: pass that of a git repository")
+
     file = None if inventory is None else Path(inventory)
-    revisions = base or "", head or WORKTREE
-    with keep_quiet(), _raise_own_errors():
+    with keep_quiet(), _convert_errors():
         settings = read_settings()
         if not validate:
             settings = settings.model_copy(update={"validate_objects": False})
-        change = await read_local_change(Path(path), file, revisions, settings, _log_line)
+
+        change = await read_local_change(
+            Path(path),
+            file,
+            settings,
+            base_revision=base,
+            head_revision=head or WORKTREE,
+            log=_log_line,
+        )
         async with open_runner(settings, has_rules=bool(change.policies)) as runner:
             planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)
             report = await plan_commit(change, planner)
@@ -108,12 +122,12 @@ def _is_in_event_loop() -> bool:
 
 
 @contextmanager
-def _raise_own_errors() -> Iterator[None]:
-    """Take an error out of its exception group, and convert those of the operating system."""
+def _convert_errors() -> Iterator[None]:
+    """Unwrap a ForetellError from its exception group, and convert OSError to MachineFailure."""
     try:
         yield
-    except (ExceptionGroup, OSError) as group:
-        error = unwrap(group)
+    except (ExceptionGroup, OSError) as caught:
+        error = unwrap(caught)
         if isinstance(error, OSError):
             raise MachineFailure(f"cannot plan on this machine: {error}") from error
         if isinstance(error, ForetellError):

@@ -1,15 +1,13 @@
-"""Choose, check out and read two revisions that the user trusts, for a local plan.
+"""Read the change between two revisions that the user trusts, for a local plan.
 
-The inventory and the charts are read at both revisions, so a plan also shows added and removed
-targets. Policies are read from the base revision, and the head revision can only add to them.
-Otherwise, a change could remove the rule that denies it. A pull request is evaluated more strictly:
-see `pull_request.py`.
+The inventory (`foretell.yaml`) is read at both revisions, so a plan also shows added and removed
+targets. Policies come from the base, and the head can only add to them. Otherwise, a change could
+remove the rule that denies it. `pull_request.py` is the stricter variant for an untrusted head.
 """
 
 import asyncio
 import os
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -21,107 +19,96 @@ from foretell.discovery.revisions import (
     read_inventories,
 )
 from foretell.engine.local import find_installed_agents
-from foretell.errors import AgentRejected, InvalidRequest
-from foretell.inventory.load import load_inventory
+from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
-from foretell.model.context import Checkout
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange
+from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,
-    find_default_branch,
-    find_merge_base,
     get_outdated_branch_warning,
     is_uncommitted,
     read_origin_url,
 )
-from foretell.system.git.checkouts import RevisionNotFound
 from foretell.system.settings.agents import make_agent_settings
 from foretell.system.settings.schema import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 
 
-@dataclass(frozen=True, slots=True)
-class LocalCheckout:
-    """A directory with the repository's files at one revision."""
-
-    revision: str
-    directory: Path
-    checkout: Checkout
-
-
 async def read_local_change(
     start: Path,
     file: Path | None,
-    revisions: tuple[str, str],
     settings: Settings,
-    tell: Callable[[str], None],
+    *,
+    base_revision: str | None,
+    head_revision: str,
+    log: Callable[[str], None],
 ) -> PlannedChange:
-    """Check out the base and the head of `revisions`, and read or discover their inventories.
+    """Check out two revisions, and read or discover their inventories.
 
-    `start` is a directory of the repository, and `file` the inventory, if it isn't the default. An
-    empty base stands for the merge base with the default branch. `tell` gets what is compared, and
-    warnings. Raises ForetellError if something can't be read.
+    Args:
+        start: A directory in the repository.
+        file: The inventory, relative to `start`. Defaults to `foretell.yaml`.
+        base_revision: Defaults to the head's merge base with the default branch.
+        head_revision: A git revision, or `WORKTREE` for the files as they are now.
+        log: Receives notes and warnings for the user.
+
+    Raises:
+        ForelogError: A revision or an inventory can't be read.
     """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
     root, locator = locate_inventory(file, start)
-    base_name, description = revisions[0], revisions[0]
-    if not base_name:
-        base_name, description = await _find_branch_point(checkouts, root, locator, revisions[1])
+    if base_revision:
+        chosen = ChosenBase(base_revision, description=base_revision)
+    else:
+        chosen = await choose_base(checkouts, root, locator, head_revision)
+
     base, head, branch_warning, origin = await asyncio.gather(
-        _check_out(checkouts, root, base_name),
-        _check_out(checkouts, root, revisions[1]),
-        get_outdated_branch_warning(root, base_name, revisions[1]),
+        check_out(checkouts, root, chosen.revision),
+        check_out(checkouts, root, head_revision),
+        get_outdated_branch_warning(root, chosen.revision, head_revision),
         read_origin(root),
     )
     subject = "your files" if head.revision == WORKTREE else head.revision
-    tell(f"Comparing {subject} with {description}")
+    log(f"Comparing {subject} with {chosen.description}")
     if branch_warning:
-        tell(f"warning: {branch_warning}")
+        log(f"warning: {branch_warning}")
 
-    locator = locator.narrow(base.directory, head.directory, root)
-    current = locator.find(base.directory)
-    # If neither revision has the inventory, it isn't committed yet, or git ignores it.
-    head_root = head.directory if current or locator.find(head.directory) else root
-    proposed = locator.find(head_root)
-    if file and current is None and proposed is None:
+    files = await _find_inventory_files(locator, root, base, head)
+    if file and files.base is None and files.head is None:
         raise make_missing_inventory_error(file)
-    for warning in locator.list_warnings(head_root):
-        tell(f"warning: {warning}")
+    for warning in files.warnings:
+        log(f"warning: {warning}")
 
-    paths = locator.list_paths(head_root, base.directory)
-    is_edited = (
-        head.revision == WORKTREE and bool(current) and await is_uncommitted(root, Path(paths[0]))
-    )
     inventories = read_inventories(
-        RepositoryRevision(base.revision, base.directory, current),
-        RepositoryRevision(head.revision, head.directory, proposed),
+        RepositoryRevision(base.revision, base.directory, files.base),
+        RepositoryRevision(head.revision, head.directory, files.head),
         origin,
         agents=find_installed_agents(settings),
-        uses_head_settings=is_edited,
+        uses_head_settings=files.has_uncommitted_edits,
     )
     for note in inventories.notes:
-        tell(note)
-    _review_approvers(inventories, tell)
+        log(note)
+    _review_approvers(inventories, log)
 
     provider = CheckoutProvider(make_agent_settings(settings, trusted=True))
     changes = await provider.compare(base.checkout, head.checkout)
-    discovery = (inventories.head if is_edited else inventories.base).packed_discovery
+    in_effect = inventories.head if files.has_uncommitted_edits else inventories.base
     return PlannedChange(
         base=base.checkout,
         head=head.checkout,
         changes=changes,
-        inventory_paths=paths,
+        inventory_paths=files.paths,
         workspace=inventories.head.workspace,
         all_inputs=inventories.make_plan_inputs(base.checkout, head.checkout, changes),
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,
-        packed_discovery=discovery.without_overrides(),
+        packed_discovery=in_effect.packed_discovery.without_overrides(),
         compare=inventories.base.compare,
         assumptions=inventories.assumptions,
         is_discovered=inventories.is_discovered,
@@ -130,7 +117,43 @@ async def read_local_change(
     )
 
 
-def _review_approvers(inventories: RevisionInventories, tell: Callable[[str], None]) -> None:
+@dataclass(frozen=True, slots=True)
+class _InventoryFiles:
+    """The inventory file of each revision, or None if it has none.
+
+    Attributes:
+        paths: Relative to the repository: the head's, and then the base's if that differs.
+        has_uncommitted_edits: If so, the edited settings apply, so that users can try them out.
+    """
+
+    base: Path | None
+    head: Path | None
+    paths: Sequence[str]
+    warnings: Sequence[str]
+    has_uncommitted_edits: bool
+
+
+async def _find_inventory_files(
+    locator: InventoryLocator, root: Path, base: LocalCheckout, head: LocalCheckout
+) -> _InventoryFiles:
+    locator = locator.narrow(base.directory, head.directory, root)
+    base_file = locator.find(base.directory)
+    # If neither revision has the inventory, it isn't committed yet, or git ignores it.
+    head_root = head.directory if base_file or locator.find(head.directory) else root
+    head_file = locator.find(head_root)
+
+    paths = locator.list_paths(head_root, base.directory)
+    may_be_edited = head.revision == WORKTREE and base_file is not None
+    return _InventoryFiles(
+        base=base_file,
+        head=head_file,
+        paths=paths,
+        warnings=locator.list_warnings(head_root),
+        has_uncommitted_edits=may_be_edited and await is_uncommitted(root, Path(paths[0])),
+    )
+
+
+def _review_approvers(inventories: RevisionInventories, log: Callable[[str], None]) -> None:
     base = inventories.base
     head = inventories.head
     # The head's stacks may have been discovered with the base's settings.
@@ -138,11 +161,11 @@ def _review_approvers(inventories: RevisionInventories, tell: Callable[[str], No
         check_approvers(head.approvers, head)
 
     for weakening in list_weakenings(base.approvers, head.approvers, inventories):
-        tell(f"warning: {weakening}")
+        log(f"warning: {weakening}")
 
 
 def name_version(report: CommitReport, tag: str) -> CommitReport:
-    """Return the report under this tag, without the pull request that its agents were told."""
+    """Return the report under this tag, and without a reference to a pull request."""
     plans = tuple(replace(plan, tag=tag, github=None) for plan in report.plans)
     return replace(report, tag=tag, plans=plans)
 
@@ -155,19 +178,30 @@ def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, Inv
     """
     path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
     root = find_work_tree(path if file else path.parent)
+
     # Keep the path as it was typed. A link in the work tree must not choose the base's inventory.
-    shell_directory = Path(os.environ.get("PWD", "."))
-    directory = shell_directory if shell_directory.resolve() == Path.cwd() else Path.cwd()
-    typed = Path(os.path.abspath(directory / start / (file or DEFAULT_FILE)))
-    top = next((item for item in (*reversed(typed.parents), typed) if item.resolve() == root), None)
-    relative_path = typed.relative_to(top) if top else path.relative_to(root)
+    typed_path = _make_absolute_like_shell(start / (file or DEFAULT_FILE))
+    for ancestor in (*reversed(typed_path.parents), typed_path):
+        if ancestor.resolve() == root:
+            relative_path = typed_path.relative_to(ancestor)
+            break
+    else:
+        relative_path = path.relative_to(root)
+
     if file:
         return root, InventoryLocator((relative_path,))
     return root, InventoryLocator((relative_path, Path(DEFAULT_FILE)))
 
 
+def _make_absolute_like_shell(path: Path) -> Path:
+    """Make a path absolute without resolving links. Unlike `$PWD`, `Path.cwd` resolves them."""
+    shell_directory = Path(os.environ.get("PWD", "."))
+    directory = shell_directory if shell_directory.resolve() == Path.cwd() else Path.cwd()
+    return Path(os.path.abspath(directory / path))
+
+
 async def read_origin(root: Path) -> RepositoryOrigin:
-    """Return what git knows about the repository's remote."""
+    """Return the URL and the default branch of the remote `origin`."""
     url, branch = await asyncio.gather(read_origin_url(root), find_branch(root, "origin/HEAD"))
     return RepositoryOrigin(url, branch, root.name)
 
@@ -177,64 +211,3 @@ def make_missing_inventory_error(file: Path) -> InvalidRequest:
     return InvalidRequest(
         f"no inventory at {file}: write one with `foretell init`, or leave out --file"
     )
-
-
-async def _find_branch_point(
-    checkouts: Checkouts, root: Path, locator: InventoryLocator, head: str
-) -> tuple[str, str]:
-    """Return the commit at which `head` left the default branch, and its name for people.
-
-    Without a default branch, uncommitted changes are compared with HEAD. Raises ForetellError.
-    """
-    configured_branch = None
-    with suppress(InvalidRequest):  # it's optional, and problems are reported later
-        if inventory := locator.find(root):
-            configured_branch = load_inventory([inventory]).discovery.branch
-    tip = "HEAD" if head == WORKTREE else head
-    branch = await find_default_branch(root, configured_branch)
-    if branch and (merge_base := await find_merge_base(root, branch, tip)):
-        return merge_base[:12], f"{merge_base[:12]}, the merge base with {branch}"
-    await _resolve(checkouts, root, tip)  # raises if there is no such commit
-    may_use_head = not (branch or configured_branch) and head == WORKTREE
-    if may_use_head and await is_uncommitted(root, Path()):
-        return "HEAD", "HEAD, because this clone has no default branch. To choose, pass --base"
-    if not branch:
-        raise InvalidRequest(
-            f"cannot find the default branch ({configured_branch or 'origin/HEAD, main or master'})"
-            " in this clone: fetch it, or pass the revision to compare with as --base"
-        )
-    raise InvalidRequest(
-        f"{tip} and {branch} have no common commit in this clone: if it's shallow, run `git fetch "
-        "--unshallow`. Otherwise, pass the revision to compare with as --base"
-    )
-
-
-async def _check_out(checkouts: Checkouts, root: Path, revision: str) -> LocalCheckout:
-    if revision == WORKTREE:
-        directory = await checkouts.copy_worktree(root)
-        return LocalCheckout(revision, directory, Checkout(str(directory), ""))
-    sha = await _resolve(checkouts, root, revision)
-    version = revision if await _is_tag(checkouts, root, revision, sha) else sha
-    return LocalCheckout(
-        revision, await checkouts.check_out(root, sha), Checkout(str(root), version)
-    )
-
-
-async def _resolve(checkouts: Checkouts, root: Path, revision: str) -> str:
-    try:
-        return await checkouts.resolve(root, revision)
-    except RevisionNotFound as error:
-        hint = "check the name with `git branch --all`, or run `git fetch`"
-        if (root / ".git" / "shallow").exists():
-            hint = "this clone is shallow, so run `git fetch --unshallow`"
-        raise AgentRejected(f"{error.message}: {hint}") from None
-
-
-async def _is_tag(checkouts: Checkouts, root: Path, revision: str, sha: str) -> bool:
-    """Return whether `revision` is a git tag. If so, templates get its name as `version.tag`."""
-    if revision == "HEAD":
-        return False
-    try:
-        return await checkouts.resolve(root, f"refs/tags/{revision}") == sha
-    except AgentRejected:
-        return False

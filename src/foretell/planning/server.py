@@ -1,4 +1,11 @@
-"""On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51)."""
+"""On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51).
+
+A server splits `plan_commit` into jobs. The step `fan_out` calls `read_deployments`, and workers
+plan those deployments' targets: the *first round*. The step `conclude` then runs the later rounds.
+It may run on another machine, so it fetches and reads the same two commits again.
+
+The *workspace* is the server's own, trusted config. The repository's config is untrusted.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -17,30 +24,27 @@ from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.plans.repository_plan import ConcludedCommit, FirstRound
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
-from foretell.errors import AgentUnavailable, InvalidRequest
+from foretell.errors import AgentUnavailable
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import OLD_FILE, InventoryLocator
-from foretell.model.context import Checkout, Revisions, TargetBranch
+from foretell.model.context import Checkout, Revisions
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import Plan, PlanId
-from foretell.model.revision import is_commit_id, is_same_commit, require_commit
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.planning.server_revisions import find_revisions
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
 from foretell.system.sandbox import reject_expensive_input
 from foretell.text.urls import Url, parse_url_or_path
 
 T = TypeVar("T")
-_HISTORY_DEPTH = 1000
-"""How many commits of each side are searched for a merge base that the forge didn't supply."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class _LaterRounds(Planner):
+class _StoredPlanPlanner(Planner):
     """Plans within a stored plan. `owner` is the workspace's deployment for the repository."""
 
     stored_plan: Plan
@@ -72,11 +76,20 @@ class PullRequestSteps:
     async def read_deployments(
         self, plan: Plan, workspace: PlanInputs
     ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
+        """Return the inputs of the repository's deployments, and a record for `conclude`."""
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
         revisions = await _retry_briefly(
-            partial(self._find_revisions, plan, settings, workspace.target_branch)
+            partial(
+                find_revisions,
+                plan.request,
+                settings,
+                workspace.target_branch,
+                provider=self._checkouts,
+                tools=self._tools,
+            )
         )
+
         change = await self._read_change(plan, settings, revisions)
         for warning in change.warnings:
             structlog.get_logger().warning("inventory.deprecated", plan_id=plan.id, detail=warning)
@@ -86,16 +99,19 @@ class PullRequestSteps:
         return all_inputs, RepositoryRecord(settings, revisions, names)
 
     async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
-        plan, record, workspace = first_round.plan, first_round.record, first_round.workspace
+        """Run the later rounds in this process, and return the commit's report."""
+        plan = first_round.plan
+        record = first_round.record
+        workspace = first_round.workspace
         change = await self._read_change(plan, record.settings, record.revisions)
 
         # A server evaluates the workspace's rules, and never those of a repository.
         policies = workspace.inventory.policies
         unused = {policy.name for policy in change.policies} - {policy.name for policy in policies}
-        ambiguities = [*change.ambiguities, *map(_ask_about_policy, sorted(unused))]
+        ambiguities = [*change.ambiguities, *map(_describe_unused_policy, sorted(unused))]
         change = replace(change, policies=policies, ambiguities=ambiguities)
 
-        planner = _LaterRounds(
+        planner = _StoredPlanPlanner(
             self._runner,
             change.workspace,
             plan.request,
@@ -109,62 +125,6 @@ class PullRequestSteps:
                 change, planner, first_round.reports, is_whole=not plan.request.has_selectors
             )
         return ConcludedCommit(report, planner.invocations)
-
-    async def _find_revisions(
-        self, plan: Plan, settings: RepositorySettings, branch: TargetBranch | None
-    ) -> Revisions:
-        """Return the base and the head: usually the target branch, and the result of the merge."""
-        webhook = plan.request.webhook
-        if webhook.pull_request_key and branch is None:
-            raise InvalidRequest(
-                f"cannot find the merge base with {webhook.base_branch}: give Foretell's "
-                "credentials for GitHub read access to Contents, and comment `foretell plan`"
-            )
-
-        revision = require_commit(plan.request)
-        base_ref = f"refs/heads/{branch.name}" if branch else "HEAD"
-        url = self._tools.secrets.resolve(settings.url)
-        with mask_errors(url.secrets):
-            tip = await self._checkouts.resolve(url.value, base_ref)
-            head = await self._checkouts.resolve(url.value, revision)
-        if is_commit_id(revision) and not is_same_commit(head, revision):
-            raise InvalidRequest(
-                f"a branch or tag is named like the commit {revision}: send its full id"
-            )
-
-        ref = plan.request.github
-        if branch and ref and is_same_commit(head, ref.sha):
-            base = tip
-            merges_into = None if tip == branch.merge_base else (branch.merge_base, tip)
-        else:
-            with mask_errors(url.secrets):
-                base, merges_into = await self._find_base_in_history(url.value, tip, head)
-        return Revisions(
-            Checkout("", base, settings.url), Checkout("", head, settings.url, merges_into)
-        )
-
-    async def _find_base_in_history(
-        self, url: str, tip: str, head: str
-    ) -> tuple[str, tuple[str, str] | None]:
-        """Return the base for a commit without a pull request, and the head's `merges_into`.
-
-        The branch's tip is compared with its parent. An older commit of the branch is a rollback,
-        and is compared with the tip as it is. Any other commit is merged into the tip.
-        """
-        if head == tip:
-            parents = await read_parents(await self._checkouts.fetch(url, head), head)
-            if not parents:
-                raise InvalidRequest("the repository has only one commit: plan a later one")
-            return parents[0], None
-
-        await self._checkouts.fetch_history(url, tip, _HISTORY_DEPTH)
-        clone = await self._checkouts.fetch_history(url, head, _HISTORY_DEPTH)
-        merge_base = await find_merge_base(clone, tip, head)
-        if not merge_base:
-            raise InvalidRequest(
-                "the commit shares no recent history with the target branch: rebase it"
-            )
-        return tip, None if merge_base in (tip, head) else (merge_base, tip)
 
     def _find_origin(self, plan: Plan, settings: RepositorySettings) -> RepositoryOrigin:
         """Return the URL by which the repository's manifests refer to it, without credentials."""
@@ -189,6 +149,7 @@ class PullRequestSteps:
                 for checkout in revisions
             ]
             changes = await self._checkouts.compare(*fetched)
+
         origin = self._find_origin(plan, settings)
         # Older deployments have stored the former default, and should get its warning too.
         path = DEFAULT_FILE if settings.inventory == OLD_FILE else settings.inventory
@@ -199,7 +160,10 @@ class PullRequestSteps:
 
 
 async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
-    """Retry an outage of the git host as an agent does. The queue would until the deadline."""
+    """Retry an outage of the git host with backoff, until `limit_attempts` makes the error final.
+
+    If AgentUnavailable reached the queue, the job would be retried until the plan's deadline.
+    """
     attempt = 1
     while True:
         try:
@@ -210,9 +174,9 @@ async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
             attempt += 1
 
 
-def _ask_about_policy(name: str) -> Ambiguity:
+def _describe_unused_policy(name: str) -> Ambiguity:
     text = (
         f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
         "repository. To resolve this, add the policy to the workspace's inventory."
     )
-    return Ambiguity(text, (), {})
+    return Ambiguity(text, paths=(), suggestion={})

@@ -40,7 +40,14 @@ async def load_sides(
         Settings(cache_dir=repository.parent / "cache"),
         partial(print, file=sys.stderr),
     )
-    return await read_local_change(repository, Path("foretell.yaml"), (base, head), settings, tell)
+    return await read_local_change(
+        repository,
+        Path("foretell.yaml"),
+        settings,
+        base_revision=base,
+        head_revision=head,
+        log=tell,
+    )
 
 
 async def test_the_first_inventory_also_describes_the_base(
@@ -161,7 +168,9 @@ async def test_a_warning_says_that_the_base_has_new_commits(
 async def discover_sides(directory: Path, base: str = "") -> PlannedChange:
     """Read the revisions as `foretell plan` without options does in `directory`."""
     settings = Settings(cache_dir=find_work_tree(directory).parent / "cache")
-    return await read_local_change(directory, None, (base, WORKTREE), settings, print)
+    return await read_local_change(
+        directory, None, settings, base_revision=base, head_revision=WORKTREE, log=print
+    )
 
 
 def list_slugs(sides: PlannedChange) -> tuple[list[str], ...]:

@@ -68,8 +68,14 @@ async def plan_locally(
 async def read_change(options: LocalPlanOptions, settings: Settings) -> PlannedChange:
     """Return what to plan, and print what is compared. Raises ForetellError."""
     show_warnings(settings)
-    revisions = options.base, options.head
-    return await read_local_change(Path(), options.inventory, revisions, settings, _print_line)
+    return await read_local_change(
+        Path(),
+        options.inventory,
+        settings,
+        base_revision=options.base,
+        head_revision=options.head,
+        log=_print_line,
+    )
 
 
 async def plan_change(
