@@ -1,7 +1,17 @@
-"""Plan a commit: what is planned for it, by whose rules, and what blocks it.
+"""Plan a commit: choose its targets and its rules, and cover each changed file.
 
-Start reading at `commit.py`, which has the whole procedure. It needs a `PlannedChange`, and there
-are two ways to get one. `local.py` reads two revisions that the user trusts. `pull_request.py`
-reads a pull request, which must not choose the rules that evaluate it (ADR 30). `server.py`
-connects the procedure to a server's steps.
+Start reading at `commit.py`. Its `plan_commit` takes a `PlannedChange` (`change.py`), which comes
+from one of these entry points:
+
+    local.py            two revisions that the user trusts
+    pull_request.py     a pull request, which must not choose the rules that evaluate it
+    server.py           a pull request on a server, where planning is split into jobs
+
+After `planner.py` has planned the known targets, these run in order:
+
+    reverts.py          unblocks the revert of a change that the cluster has refused
+    guessed_targets.py  removes the targets that discovery guessed wrongly
+    coverage.py         finds the changed files that no target reads
+    fallback/           renders those files on assumptions
+    suggestions.py      proposes the settings that would resolve the warnings
 """

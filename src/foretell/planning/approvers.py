@@ -40,7 +40,11 @@ def list_weakenings(
     new_rules: Collection[ApproverRule],
     inventories: RevisionInventories,
 ) -> Iterator[str]:
-    """Yield a line for each weaker rule, and for stacks that may move out of a rule's reach."""
+    """Yield a line for each weaker rule, and for stacks that may move out of a rule's reach.
+
+    A moved stack can have a new name. So it's enough that a protected environment loses any stack
+    while another environment gains one.
+    """
     if not old_rules:
         return
     yield from describe_weakenings(old_rules, new_rules)
@@ -48,6 +52,7 @@ def list_weakenings(
     old_stacks = _group_stacks_by_environment(inventories.base)
     new_stacks = _group_stacks_by_environment(inventories.head)
     growing = {name for name, stacks in new_stacks.items() if stacks - old_stacks.get(name, set())}
+
     for rule in old_rules:
         environment = rule.environment
         leaving = old_stacks.get(environment, set()) - new_stacks.get(environment, set())

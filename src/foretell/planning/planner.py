@@ -1,4 +1,4 @@
-"""Run the rounds of one commit in this process."""
+"""Plan deployments in this process. Each round of `commit.py` is one call of `Planner.plan`."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ from foretell.model.summary import PlanReport
 from foretell.system.sandbox import Isolation
 
 ProgressCallback = Callable[[str, int, int, str], None]
-"""Called with a deployment's name, its settled and its total invocations, and what it waits for."""
+"""Called with a deployment's name, its settled and its total invocations, and a reason to wait."""
 
 
 def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
@@ -26,9 +26,13 @@ def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: st
 
 @dataclass(frozen=True)
 class Planner:
-    """Plans deployments for one request, and evaluates the `policies`. `workspace` is a slug.
+    """Plans deployments for one request, and evaluates the policies on their results.
 
-    Reports don't have the whole objects. Those of all rounds are in `invocations` and `results`.
+    Attributes:
+        workspace: The workspace's slug.
+        invocations: Collects each call of an agent for a target, from all rounds. Copies of the
+            planner share it.
+        results: Collects the results in the same way. Unlike reports, they have the whole objects.
     """
 
     runner: PlanRunner
@@ -53,13 +57,16 @@ class Planner:
         """
         prepared = await asyncio.gather(*map(self.prepare, all_inputs))
         await self.runner.introduce_peers(prepared, peers)
-        progress = sum_progress(self.progress, len({item.deployment.name for item in all_inputs}))
+
+        names = {inputs.deployment.name for inputs in all_inputs}
+        progress = sum_progress(self.progress, len(names))
         tasks = []
         async with asyncio.TaskGroup() as group:
             for plan in prepared:
                 on_progress = partial(progress, plan.inputs.deployment.name)
                 run = self.runner.run_prepared(plan, self.policies, on_progress)
                 tasks.append(group.create_task(run))
+
         reports = []
         for task in tasks:
             finished = task.result()
@@ -73,11 +80,11 @@ class Planner:
         return await self.runner.prepare(self.workspace, self.request, inputs)
 
     async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
-        """Return a repository with up to `depth` commits that end at this one."""
+        """Return a clone with recent history. Only a server has to fetch the `depth` commits."""
         return Path(checkout.repository)
 
-    def without_rules(self) -> Self:
-        """Return a planner for plans that nobody sees. Their results aren't kept."""
+    def for_internal_use(self) -> Self:
+        """Return a planner for internal comparisons, with no rules, progress or kept results."""
         return replace(self, policies=(), progress=ignore_progress, invocations={}, results={})
 
     def only_affected(self) -> Self:
@@ -89,13 +96,18 @@ def sum_progress(progress: ProgressCallback, deployment_count: int) -> ProgressC
     """Return a callback that shows the progress of several deployments as one."""
     if deployment_count < 2:
         return progress
-    counts: dict[str, tuple[int, int]] = {}
+
+    done_counts: dict[str, int] = {}
+    total_counts: dict[str, int] = {}
 
     def update(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-        counts[deployment_name] = done, total
-        done = total = 0  # the total is unknown until every deployment has its targets
-        if len(counts) == deployment_count:
-            done, total = map(sum, zip(*counts.values(), strict=True))
-        progress("The plan", done, total, wait_reason and f"{deployment_name}: {wait_reason}")
+        done_counts[deployment_name] = done
+        total_counts[deployment_name] = total
+        reason = f"{deployment_name}: {wait_reason}" if wait_reason else ""
+
+        if len(total_counts) == deployment_count:
+            progress("The plan", sum(done_counts.values()), sum(total_counts.values()), reason)
+        else:  # the total is unknown until every deployment has found its targets
+            progress("The plan", 0, 0, reason)
 
     return update

@@ -1,13 +1,19 @@
 """Don't block the revert of a change that the cluster has refused.
 
-If a commit changes an immutable field, the cluster keeps the old value. The commit that reverts it
-looks like another change of that field, but it only makes git agree with the cluster again. Git
-can't tell whether somebody has recreated the object in between, so the finding becomes a note.
+If a commit changes an immutable field, the cluster keeps the old value. The revert looks like
+another change of that field, but it only makes git agree with the cluster again:
+
+    earlier commit   selector: web   applied
+    base             selector: api   refused, so the cluster still has `web`
+    head             selector: web   the revert
+
+To recognize this, an earlier commit is planned against both the base and the head. Somebody may
+have recreated the object in between, so the blocking finding becomes a note instead of vanishing.
 """
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.engine.store.rows import PlanInputs
@@ -30,24 +36,30 @@ from foretell.system.git.changes import (
 
 _RECENT_COMMITS = 20
 """How far back in the target branch the refused commit may be. See the depth in `action.yml`."""
-_MAX_PLANS = 3
+_MAX_CANDIDATES = 3
+"""How many earlier commits are tried. Each costs two plans of the deployment."""
 _SHALLOW_HINT = (
     "If this reverts a commit that the cluster has refused, fetch the history of the target "
     "branch, for example with `fetch-depth: 0`"
 )
 
-_Key = tuple[str, Finding]
-"""A target's `ref`, and one of its findings."""
+
+@dataclass(frozen=True, slots=True)
+class _Refusal:
+    """A blocking finding about an immutable field, and the target that has it."""
+
+    target_ref: str
+    finding: Finding
 
 
 async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanReport) -> PlanReport:
     """Return a deployment's report, with a note for each immutable field that gets a value back.
 
-    If there is one, the deployment is planned again with that knowledge.
+    If there is one, the deployment is planned again so that its verdicts use the notes.
     """
-    refusals = set[_Key]()
+    refusals = set[_Refusal]()
     for rollup in report.targets:
-        refusals.update((rollup.target.ref, finding) for finding in _list_refusals(rollup))
+        refusals.update(_Refusal(rollup.target.ref, finding) for finding in _list_refusals(rollup))
     base = change.base
     if not (refusals and base.revision):
         return report
@@ -60,12 +72,15 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
         repository, base.revision, change.changes.files, _RECENT_COMMITS
     )
     inputs = change.get_inputs(report.deployment_slug)
-    replacements = await _find_reverts(change, planner.without_rules(), inputs, refusals, commits)
+    replacements = await _find_reverts(
+        change, planner.for_internal_use(), inputs, refusals=refusals, commits=commits
+    )
+
     is_users_clone = base.url is None
     if is_users_clone and await _lacks_recent_commits(repository, base.revision):
-        for ref, finding in refusals - replacements.keys():
-            message = f"{finding.message}. {_SHALLOW_HINT}"
-            replacements[ref, finding] = replace(finding, message=message)
+        for refusal in refusals - replacements.keys():
+            message = f"{refusal.finding.message}. {_SHALLOW_HINT}"
+            replacements[refusal] = replace(refusal.finding, message=message)
     if not replacements:
         return report
 
@@ -79,13 +94,14 @@ async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
     """Return whether a shallow clone ends within the commits that are searched for a revert."""
     if not await is_shallow(repository):
         return False
+
     commit = tip
     for _ in range(_RECENT_COMMITS):
         parents = await read_parents(repository, commit)
         if not parents:
             return False  # the branch has no older commit
         if await list_ancestors(repository, commit, 2) == [commit]:
-            return True
+            return True  # the commit has a parent, but the clone lacks it
         commit = parents[0]
     return False
 
@@ -94,48 +110,53 @@ async def _find_reverts(
     change: PlannedChange,
     planner: Planner,
     inputs: PlanInputs,
-    refusals: set[_Key],
+    *,
+    refusals: set[_Refusal],
     commits: Sequence[str],
-) -> dict[_Key, Finding]:
+) -> dict[_Refusal, Finding]:
     """Return a note for each finding whose field had the proposed value in one of the commits."""
-    replacements: dict[_Key, Finding] = {}
+    replacements: dict[_Refusal, Finding] = {}
     remaining = set(refusals)
-    for commit in commits[:_MAX_PLANS]:
+    for commit in commits[:_MAX_CANDIDATES]:
         if not remaining:
             break
+
         earlier = replace(change.base, revision=commit)
-        to_head = await _plan_between(planner, inputs, earlier, change.head)
-        to_base = await _plan_between(planner, inputs, earlier, change.base)
-        for ref, finding in set(remaining):
-            if _may_add_object(to_base.get(ref), finding):
-                remaining.remove((ref, finding))  # it was created with its current value
-            elif _is_refused(to_base[ref], finding) and _keeps_field(to_head.get(ref), finding):
-                replacements[ref, finding] = _make_note(finding, commit)
-                remaining.remove((ref, finding))
+        earlier_to_head = await _plan_between(planner, inputs, earlier, change.head)
+        earlier_to_base = await _plan_between(planner, inputs, earlier, change.base)
+
+        for refusal in list(remaining):
+            finding = refusal.finding
+            to_base = earlier_to_base.get(refusal.target_ref)
+            to_head = earlier_to_head.get(refusal.target_ref)
+            if to_base is None or _may_add_object(to_base, finding):
+                remaining.remove(refusal)  # the object may have been created with the base's value
+            elif _is_refused(to_base, finding) and _keeps_field(to_head, finding):
+                replacements[refusal] = _make_note(finding, commit)
+                remaining.remove(refusal)
     return replacements
 
 
 async def _plan_between(
-    planner: Planner, inputs: PlanInputs, current: Checkout, proposed: Checkout
+    planner: Planner, inputs: PlanInputs, base: Checkout, head: Checkout
 ) -> dict[str, TargetRollup]:
-    inputs = replace(
-        inputs, base_checkout=current, checkout=proposed, changes=None, base_configs=()
-    )
+    inputs = replace(inputs, base_checkout=base, checkout=head, changes=None, base_configs=())
     (report,) = await planner.plan([inputs])
     return {rollup.target.ref: rollup for rollup in report.targets}
 
 
 def _list_amendments(
-    targets: Sequence[TargetRollup], replacements: Mapping[_Key, Finding]
+    targets: Sequence[TargetRollup], replacements: Mapping[_Refusal, Finding]
 ) -> dict[tuple[str, str], tuple[Amendment, ...]]:
-    """Return `PlanInputs.amendments`. An application's go to its cluster, whose agent plans it."""
+    """Group the replaced findings by the environment and the resource of their target."""
     targets_by_id = {rollup.target.id: rollup.target for rollup in targets}
     amendments = defaultdict[tuple[str, str], tuple[Amendment, ...]](tuple)
     for rollup in targets:
         target = rollup.target
+        # An application has no agent of its own: the agent of its cluster plans it.
         cluster = targets_by_id[target.parent_id or target.id]
         for finding in _list_refusals(rollup):
-            if replacement := replacements.get((target.ref, finding)):
+            if replacement := replacements.get(_Refusal(target.ref, finding)):
                 amendment = Amendment(target.resource_identifier, finding, replacement)
                 amendments[cluster.environment_name, cluster.resource_identifier] += (amendment,)
     return dict(amendments)
@@ -151,15 +172,15 @@ def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
     ]
 
 
-def _may_add_object(rollup: TargetRollup | None, finding: Finding) -> bool:
-    if rollup is None or is_unknown(rollup.diagnostics):
+def _may_add_object(rollup: TargetRollup, finding: Finding) -> bool:
+    if is_unknown(rollup.diagnostics):
         return True
     added = [change.title for change in rollup.resources if change.action is Action.ADD]
     return finding.object in added
 
 
 def _is_refused(rollup: TargetRollup, finding: Finding) -> bool:
-    """Return whether the cluster refuses the field's change, as it doesn't if a claim grows."""
+    """Return whether the cluster refuses the field's change. A PVC, for example, may grow."""
     refused = [(refusal.object, refusal.field) for refusal in _list_refusals(rollup)]
     return (finding.object, finding.field) in refused
 

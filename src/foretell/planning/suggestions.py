@@ -1,11 +1,17 @@
-"""Collect the settings that would resolve a report's diagnostics, as one block of YAML (ADR 54).
+"""Collect the settings that would resolve a report's warnings, as one block of YAML (ADR 54).
 
-Each diagnostic carries the setting that resolves it. An agent doesn't know where the inventory
-keeps the config of a discovered target, so this module puts those keys in their place.
+The report offers the block for `foretell.yaml`, for example:
+
+    discovery:
+      apps:
+        paths:
+          charts/web: [staging, prod]
+
+Most settings come from *diagnostics*, which describe something that a plan couldn't determine. A
+diagnostic carries the setting that resolves it as JSON. The others confirm discovery's guesses.
 """
 
 import json
-from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -26,33 +32,41 @@ from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
 
-_CLUSTER_KEYS = ("apiVersions", "kubeVersion")
-_ENDED_BY_LINE = (Reason.RENDERED_STANDALONE, Reason.DEFAULT_VALUES)
+_AGENT_KEYS = ("apiVersions", "kubeVersion")
+"""Settings of an agent. For discovered targets, they belong under `discovery.overrides`."""
+_RESOLVED_BY_ENTRY = (Reason.RENDERED_STANDALONE, Reason.DEFAULT_VALUES)
+_RENDER_FAILURES = (Reason.OLD_ERROR, Reason.MISSING_SETTING)
+_OTHER_SOURCES = (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT)
 _MAX_WIDTH = 96
 """Longer entries are spread over several lines, so that a comment doesn't scroll sideways."""
 
 
 def collect_suggestions(
-    change: PlannedChange, targets: Sequence[TargetRollup], for_files: Sequence[str]
+    change: PlannedChange, targets: Sequence[TargetRollup], file_suggestions: Sequence[str]
 ) -> InventorySuggestions | None:
-    """Return the block, or None if no setting helps. `for_files` are from `make_suggestion`."""
+    """Return the block of YAML, or None if no setting helps.
+
+    Args:
+        file_suggestions: The settings for the changed files that no target reads, as JSON.
+    """
     if not change.is_discovered:
-        return None  # the inventory lists its deployments, so it has no `discovery`
-    suggestions = [
-        *(ambiguity.suggestion for ambiguity in change.ambiguities),
-        *map(_decode, for_files),
-    ]
+        return None  # an inventory that lists its deployments can't have `discovery`
+
+    suggestions = [ambiguity.suggestion for ambiguity in change.ambiguities]
+    suggestions += map(_decode, file_suggestions)
+    # The block is optional if it would only remove pre-existing notes.
     is_needed = any(suggestions)
     for rollup in targets:
         for diagnostic in _list_warnings(rollup):
-            settings = list(filter(None, _list_settings(rollup, diagnostic)))
-            is_needed |= bool(settings) and not diagnostic.is_preexisting
+            settings = list(_list_settings(rollup, diagnostic))
             suggestions += settings
+            if settings and not diagnostic.is_preexisting:
+                is_needed = True
 
     merged = merge_suggestions(suggestions)
-    declared = change.listed_apps
-    if lines := _propose_lines(change.proposals, targets, declared):
-        merged.setdefault("apps", {"paths": {}})["paths"].update(lines)
+    if entries := _propose_entries(change.proposals, targets, change.listed_apps):
+        apps = merged.setdefault("apps", {"paths": {}})
+        apps["paths"].update(entries)
         is_needed |= any(is_unknown(rollup.diagnostics) for rollup in targets)
     if not merged:
         return None
@@ -84,65 +98,86 @@ def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
 
 
 def _decode(suggestion: str) -> dict[str, Any]:
-    with suppress(ValueError):  # there is none, or a mask has broken it
+    with suppress(ValueError):  # it's empty, or masking a secret has broken the JSON
         return dict(json.loads(suggestion))
     return {}
 
 
 def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Suggestion]:
+    """Yield the non-empty `discovery` settings that would resolve a diagnostic."""
     settings = _decode(diagnostic.suggestion)
-    if config := {key: settings.pop(key) for key in _CLUSTER_KEYS if key in settings}:
-        agent = rollup.agents[0].invocation.agent.name
-        yield {"overrides": {f"agent:{agent}": {"jobAgentConfig": config}}}
-    yield settings
-    if (
-        diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT)
-        and not diagnostic.suggestion
-    ):
-        yield from _declare_owned_paths(rollup)
+    agent_config = {key: settings.pop(key) for key in _AGENT_KEYS if key in settings}
+    if agent_config:
+        yield {"overrides": {f"agent:{_get_agent_name(rollup)}": {"jobAgentConfig": agent_config}}}
+    if settings:
+        yield settings
+
+    # No setting makes a Flux or Argo CD object follow this revision instead of a tag or an
+    # artifact. But its path can be planned without it.
+    if diagnostic.reason in _OTHER_SOURCES and not diagnostic.suggestion:
+        yield from _declare_deployed_paths(rollup)
 
 
-def _declare_owned_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
-    """No setting makes a deployer follow this revision, but its path can be planned without it."""
+def _declare_deployed_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
+    """Yield a `discovery.apps` entry for each Flux or Argo CD object that reads a changed file."""
     destination = rollup.names.destination if rollup.names else ""
     for use in rollup.uses:
-        if not use.is_replaced_by_listing:
+        is_templated = "{{" in "".join(use.paths)
+        if is_templated or not use.is_replaced_by_listing:
             continue
-        if use.deployer and use.files and use.paths and "{{" not in "".join(use.paths):
-            path, *others = use.paths
-            line: dict[str, Any] = {"environments": [destination or UNNAMED_ENVIRONMENT]}
-            if use.namespace:
-                line["namespace"] = use.namespace
-            if files := [name for name in others if name.endswith((".yaml", ".yml"))]:
-                line["valuesFiles"] = [format_listed_path(path, name) for name in files]
-            yield declare_path(path, line)
+        if not (use.deployer and use.files and use.paths):
+            continue
+
+        path, *other_paths = use.paths
+        values_files = [name for name in other_paths if name.endswith((".yaml", ".yml"))]
+        entry: dict[str, Any] = {"environments": [destination or UNNAMED_ENVIRONMENT]}
+        if use.namespace:
+            entry["namespace"] = use.namespace
+        if values_files:
+            entry["valuesFiles"] = [format_listed_path(path, name) for name in values_files]
+        yield declare_path(path, entry)
 
 
-def _propose_lines(
+def _propose_entries(
     proposals: Mapping[str, PathProposal],
     targets: Sequence[TargetRollup],
-    declared: Container[str],
+    listed_paths: Container[str],
 ) -> dict[str, Any]:
-    """Return the lines of the discovered targets that were planned on a guess, or fail with it."""
-    lines = {}
-    failing = defaultdict(list)
+    """Return the `discovery.apps` entry of each path that rests on a guess, or fails with it."""
+    entries = {}
+    paths_with_invalid_default = set()
     for rollup in targets:
-        if rollup.target.resource_identifier not in proposals:
+        proposal = proposals.get(rollup.target.resource_identifier)
+        if proposal is None:
             continue
-        proposal = proposals[rollup.target.resource_identifier]
-        path, line = proposal.path, proposal.entry
-        for diagnostic in _list_warnings(rollup):
-            has_failed = (
-                diagnostic.reason in (Reason.OLD_ERROR, Reason.MISSING_SETTING)
-                and not diagnostic.subject
-            )
-            is_guess = (path or ".") not in declared
-            if (has_failed and is_guess) or diagnostic.reason in _ENDED_BY_LINE:
-                lines[path or "."] = line
-            if has_failed and rollup.agents[0].invocation.agent.name == Tool.HELMFILE:
-                failing[path or "."].append(rollup.target.environment_name)
-    for path, line in lines.items():
-        # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
-        if UNNAMED_ENVIRONMENT in failing[path] and isinstance(line, list) and line[1:]:
-            lines[path] = [name for name in line if name != UNNAMED_ENVIRONMENT]
-    return lines
+
+        path = proposal.path or "."
+        warnings = _list_warnings(rollup)
+        is_guess = any(warning.reason in _RESOLVED_BY_ENTRY for warning in warnings)
+        has_failed = any(map(_is_failure_of_target, warnings))
+        if is_guess or (has_failed and path not in listed_paths):
+            entries[path] = proposal.entry
+        if has_failed and _is_helmfile_default(rollup):
+            paths_with_invalid_default.add(path)
+
+    # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
+    for path in paths_with_invalid_default:
+        environments = entries.get(path)
+        if isinstance(environments, list) and len(environments) > 1:
+            entries[path] = [name for name in environments if name != UNNAMED_ENVIRONMENT]
+    return entries
+
+
+def _is_failure_of_target(diagnostic: Diagnostic) -> bool:
+    # With a subject, it's about one release or object within the target.
+    return diagnostic.reason in _RENDER_FAILURES and not diagnostic.subject
+
+
+def _is_helmfile_default(rollup: TargetRollup) -> bool:
+    is_helmfile = _get_agent_name(rollup) == Tool.HELMFILE
+    return is_helmfile and rollup.target.environment_name == UNNAMED_ENVIRONMENT
+
+
+def _get_agent_name(rollup: TargetRollup) -> str:
+    """Return the name of a discovered target's only agent, such as `helm`."""
+    return rollup.agents[0].invocation.agent.name
