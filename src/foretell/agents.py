@@ -1,4 +1,4 @@
-"""All that the author of an agent imports. See docs/guides/python.md."""
+"""The public API for writing an agent, a plug-in that plans a target. See docs/guides/python.md."""
 
 from foretell.engine.agent.config import ConfigReader, OneLine
 from foretell.engine.agent.interface import Agent, AgentTools

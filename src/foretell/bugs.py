@@ -1,4 +1,4 @@
-"""Describe an exception that no code expected, without the values that it may have seen.
+"""Describe an unexpected exception without leaking its message.
 
 The message of such an exception can quote a secret, as a `KeyError` does. So only its type and its
 stack are logged.
@@ -10,7 +10,7 @@ BUG_NOTICE = "This is a bug in Foretell. Please report it with the stack trace f
 
 
 class SandboxBug(Exception):
-    """An unexpected exception in the sandbox. It has the type's name and the stack from there."""
+    """An unexpected exception in a sandbox process, reduced to its type's name and its stack."""
 
     def __init__(self, type_name: str, stack: str) -> None:
         super().__init__(type_name)

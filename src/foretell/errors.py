@@ -14,10 +14,12 @@ ForetellError
     ├── MachineFailure    a tool timed out, was killed or is missing: errored at once
     └── AgentRejected     wrong config, 4xx: errored at once
         ├── VersionNotFound  errored even if a failed download would be unknown
-        └── NotRenderable may be valid: unknown instead of errored
+        └── NotRenderable    may be valid: unknown instead of errored
 
-Modules turn the errors of their libraries into these, with the original as cause. Messages are
-shown to people unchanged: say what failed, on what, why, and what to do next.
+The tree omits some subclasses. An *agent* is the plug-in that plans one target, such as a cluster.
+
+Modules convert the errors of their libraries to these, and keep the original as the cause. Users
+see messages unchanged, so state what failed, why, and how to fix it.
 """
 
 from collections.abc import Sequence
@@ -49,10 +51,8 @@ class Problem:
     message: str
 
     def __str__(self) -> str:
-        location = f"{self.where}: " if self.where else ""
-        return (
-            f"{location}{self.field}: {self.message}" if self.field else f"{location}{self.message}"
-        )
+        prefixes = [prefix for prefix in (self.where, self.field) if prefix]
+        return ": ".join([*prefixes, self.message])
 
 
 class InvalidRequest(ForetellError):
@@ -129,9 +129,9 @@ class AgentUnavailable(AgentError):
 
 
 class MachineFailure(AgentError):
-    """A tool timed out, was killed, or can't run here. That says nothing about its input.
+    """A tool timed out, was killed, or can't run here. Its input may be valid.
 
-    It's no AgentRejected, so that code which tolerates an invalid source lets it through.
+    It doesn't extend AgentRejected, so code that tolerates an invalid source doesn't catch it.
     """
 
     reason = "machine"
@@ -146,7 +146,7 @@ class AgentRejected(AgentError):
 
 
 class VersionNotFound(AgentRejected):
-    """A chart or an artifact has no such version, so the deployer fails too."""
+    """A chart or an artifact has no such version, so the real deployment fails too."""
 
 
 class MissingPath(AgentRejected):
@@ -162,11 +162,15 @@ class MissingPath(AgentRejected):
 
 
 class NotRenderable(AgentRejected):
-    """A source may be valid, but can't be rendered here, so its changes are unknown."""
+    """A source may be valid, but can't be rendered here, so its changes are unknown.
+
+    Attributes:
+        diagnostic_reason: The code under which the report explains the Unknown result.
+        suggestion: The setting that would resolve the problem, as JSON, or "" if there is none.
+    """
 
     diagnostic_reason = Reason.UNSUPPORTED
     suggestion = ""
-    """As in `Diagnostic`."""
 
     def __init__(
         self,
@@ -183,12 +187,15 @@ class NotRenderable(AgentRejected):
 
 
 class AmbiguousYaml(NotRenderable):
-    """A deployer may read other values from a text than Foretell does."""
+    """Tools such as Helm and kubectl may parse a YAML text differently than Foretell does."""
 
     reason = "ambiguous"
     diagnostic_reason = Reason.MALFORMED_YAML
 
     @classmethod
     def at(cls, location: str, construct: str) -> Self:
-        """Return the error for a `construct`, such as "a tag". Neither may quote the text."""
+        """Return the error for a `construct`, such as "a tag".
+
+        Neither argument may quote the YAML text, because it can contain secrets.
+        """
         return cls(f"{location}: deployers differ in how they read {construct}. Remove it")

@@ -1,8 +1,11 @@
-"""The reason codes of diagnostics.
+"""The reason codes of diagnostics, which describe something that a plan couldn't determine.
 
-`model/diagnostic.py` says what each kind of reason does to a plan. The reasons are here, below the
-errors, because an error can carry one. docs/reference/unknown.md is generated from their
-docstrings, which have three paragraphs: what it means, an example, and one thing to do.
+`model/diagnostic.py` defines which reasons make a result Unknown. They aren't defined there because
+`errors.py` needs them, and can't import the model.
+
+`make reference` generates docs/reference/unknown.md from the members' docstrings, so each has three
+paragraphs: the meaning, an example message, and the fix. The values appear in JSON and in the
+database, so don't change them.
 """
 
 from enum import StrEnum
