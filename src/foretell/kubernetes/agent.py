@@ -39,7 +39,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.inputs import encode
-from foretell.model.context import DispatchContext, PlanMode, Side
+from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.diagnostic import (
     Diagnostic,
     describe_diagnostics,
@@ -380,7 +380,9 @@ class ConfiguredSides(Generic[C]):
     @cached_property
     def outside_git(self) -> tuple[str, ...] | None:
         """The inputs that come from a server's inventory or a request, or None if unknown."""
-        if self.context.mode is PlanMode.REVISIONS:  # the inventory is a file of the repository
+        if (
+            self.context.mode is ComparisonMode.REVISIONS
+        ):  # the inventory is a file of the repository
             return ()
         if self.current is None:  # the values of a live release may take its place
             return None
@@ -456,7 +458,7 @@ async def compare_target(
     warnings = diff.warnings
     if proposed is None and are_all_deleted(diff.result.resources):
         warnings = (TARGET_REMOVED_NOTE, *warnings)
-    if current is None and context.mode is PlanMode.REVISIONS:
+    if current is None and context.mode is ComparisonMode.REVISIONS:
         warnings = (*warnings, TARGET_ADDED_NOTE)
     elif current is None:
         warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")

@@ -85,7 +85,7 @@ class Revisions(NamedTuple):
     head: Checkout
 
 
-class PlanMode(Enum):
+class ComparisonMode(Enum):
     """Where the two sides of a plan come from."""
 
     REVISIONS = auto()
@@ -253,9 +253,9 @@ class DispatchContext:
     observed_version: str | None = None
 
     @property
-    def mode(self) -> PlanMode:
-        """The kind of comparison. `revisions` is set exactly if it's `PlanMode.REVISIONS`."""
-        return PlanMode.VERSIONS if self.revisions is None else PlanMode.REVISIONS
+    def mode(self) -> ComparisonMode:
+        """The kind of comparison. `revisions` is set exactly if it's `ComparisonMode.REVISIONS`."""
+        return ComparisonMode.VERSIONS if self.revisions is None else ComparisonMode.REVISIONS
 
     @property
     def current_version(self) -> Version | None:

@@ -16,7 +16,7 @@ from foretell.engine.store.rows import (
 )
 from foretell.errors import ForetellError
 from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.context import DispatchContext, PlanMode, TargetIdentity
+from foretell.model.context import ComparisonMode, DispatchContext, TargetIdentity
 from foretell.model.inventory import Policy
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Status
@@ -102,7 +102,7 @@ class PolicyGate:
         self, policies: Sequence[Policy], context: DispatchContext, final: FinalStatus
     ) -> tuple[Verdict, ...]:
         # An error fails the check already. Only a plan of two revisions has affected targets.
-        if final.status is Status.ERRORED or context.mode is PlanMode.VERSIONS:
+        if final.status is Status.ERRORED or context.mode is ComparisonMode.VERSIONS:
             return ()
         identities = (context.identity, *context.base_identities)
         return _make_skipped_verdicts(await select_rules(self.selectors, policies, identities))
@@ -176,7 +176,11 @@ async def apply_policies(
         if invocation.skipped_as:
             rules = [next(all_rules) for _ in invocation.skipped_as]
             return replace(invocation, verdicts=_make_skipped_verdicts(rules))
-        if mandatory and (context := invocation.context) and context.mode is PlanMode.REVISIONS:
+        if (
+            mandatory
+            and (context := invocation.context)
+            and context.mode is ComparisonMode.REVISIONS
+        ):
             context = replace(
                 context, needs_all_objects=needs_all_objects, has_mandatory_rules=True
             )

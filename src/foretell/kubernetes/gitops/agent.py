@@ -35,7 +35,7 @@ from foretell.kubernetes.renderers import RENDERERS
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.context import Checkout, DispatchContext, PlanMode, Revisions
+from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.result import Done
@@ -105,7 +105,7 @@ class SourceAgent(KubernetesAgent[C]):
         """Walk from the config to all sources, and compare their renders."""
         context = sides.context
         is_elsewhere = any(self.reads_other_repository(side.config) for side in sides.existing)
-        if context.mode is PlanMode.REVISIONS and is_elsewhere and sides.have_same_config:
+        if context.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
 
         with mask_errors(sides.connection_secrets):
@@ -122,7 +122,7 @@ class SourceAgent(KubernetesAgent[C]):
             pairs, contexts = await walk_sources(current, proposed, finder, context)
             # This is the proposed side, unless the target is removed.
             last_side, last_context = opened[-1], contexts[-1]
-            if context.mode is PlanMode.VERSIONS:
+            if context.mode is ComparisonMode.VERSIONS:
                 _raise_error_of_root(pairs)
             if sides.current is None:
                 pairs = await self.add_deployed(pairs, sides, last_context)
@@ -139,7 +139,7 @@ class SourceAgent(KubernetesAgent[C]):
         sides.phases.begin("compare")
         change = TargetChange(
             pairs,
-            compares_revisions=context.mode is PlanMode.REVISIONS,
+            compares_revisions=context.mode is ComparisonMode.REVISIONS,
             has_mandatory_rules=context.has_mandatory_rules,
             knows_clusters=last_context.clusters is not None,
             assumed_aliases=context.side.guesses.assumed_aliases,
@@ -255,7 +255,7 @@ class SourceAgent(KubernetesAgent[C]):
         render_context = self.make_context(checkout, config, context)
         # Files are for links, and to prove that a render problem is untouched. The walk narrows
         # this down.
-        render_context.tracks_origins = links_files or context.mode is PlanMode.REVISIONS
+        render_context.tracks_origins = links_files or context.mode is ComparisonMode.REVISIONS
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
     async def _find_files(self, side: ConfiguredSide[C], config: DirectoryConfig) -> CheckoutTree:

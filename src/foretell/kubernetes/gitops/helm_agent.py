@@ -38,7 +38,7 @@ from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
-from foretell.model.context import PlanMode
+from foretell.model.context import ComparisonMode
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.plan import JsonObject
@@ -128,7 +128,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         root = await self.checkouts.check_out(source) if source else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
         context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
-        if side.context.mode is PlanMode.VERSIONS:
+        if side.context.mode is ComparisonMode.VERSIONS:
             await context.pull_or_fail(reference)  # nothing else could be shown
         return OpenSide(checkout, context, links_files=bool(source))
 

@@ -11,7 +11,7 @@ from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
-from foretell.model.context import DispatchContext, PlanMode
+from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES, Key
 from foretell.model.plan import InvocationId, JsonObject
@@ -102,7 +102,7 @@ class TerraformAgent(Agent):
 
     def set_peers(self, contexts: Sequence[DispatchContext]) -> None:
         """Remember the stacks among which `plan` looks for upstreams."""
-        self._peers = [context for context in contexts if context.mode is PlanMode.REVISIONS]
+        self._peers = [context for context in contexts if context.mode is ComparisonMode.REVISIONS]
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in `config`; see `docs/reference/agents.md`."""
@@ -336,7 +336,7 @@ class TerraformAgent(Agent):
         rules = replace(rules, references=prepared.secrets | run.references)
         scope = None if plan_key is None else stack.scope
         # A server doesn't plan a repository's Terraform.
-        is_local = context.mode is PlanMode.REVISIONS
+        is_local = context.mode is ComparisonMode.REVISIONS
         read = await tools.isolation.run(_read_run, run, key, rules, scope, is_local=is_local)
         if read.fingerprint:
             arguments = read.result.result.approval, read.fingerprint, key.secret

@@ -14,7 +14,7 @@ from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
-from foretell.model.context import DispatchContext, PlanMode
+from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.digest import digest
 from foretell.secrets.names import get_name_patterns
 from foretell.system.confinement import Confinement
@@ -93,7 +93,7 @@ class StackRunner:
         base, secrets = await self._compare_with_base(
             context, prepared, stack, environment, run.installation.backend
         )
-        if context.mode is PlanMode.REVISIONS and context.current and context.proposed:
+        if context.mode is ComparisonMode.REVISIONS and context.current and context.proposed:
             pending = await self._find_pending(context, stack, environment, run, bool(upstreams))
             base = replace(base, pending=pending)
         base = replace(base, changes_encryption=await self.changes_encryption(context, stack))
@@ -193,7 +193,9 @@ class StackRunner:
             config, repository = base.config, base.config.repository
             tree = (await check_out_tree(context, context.current, config, self.tools)).root
         except AgentRejected:  # on a server, the deployed version doesn't have to name a commit
-            return BaseComparison(is_unreadable=context.mode is PlanMode.REVISIONS), frozenset()
+            return BaseComparison(
+                is_unreadable=context.mode is ComparisonMode.REVISIONS
+            ), frozenset()
         if not safe_join(tree, repository.path).is_dir():
             return BaseComparison(), frozenset()
         var_files = [name for name in config.var_files if (tree / repository.path / name).is_file()]
