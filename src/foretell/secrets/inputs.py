@@ -1,7 +1,13 @@
-"""Find the secrets in the inputs of a render that has failed.
+"""Guess which inputs of a failed render are secret.
 
-Normally, a render shows which inputs are secret: they end up in a Secret. Without one, the other
-side's render, the target of a patch, and the look of a value have to tell.
+If Helm or Kustomize fails, the report shows a diff of the inputs instead, such as values files and
+patches. Normally an input is masked because it ends up in a rendered Secret. Without a render, this
+module selects:
+
+- Values in a Secret manifest, or in a patch for one.
+- Changed values whose key has a known secret elsewhere. For example, if the base revision rendered
+  the old `salt` into a Secret, the new `salt` is secret too.
+- Changed values that look random, except for digests, tags and the like.
 """
 
 import re
@@ -14,25 +20,35 @@ from foretell.secrets.randomness import find_tokens, resembles_name
 from foretell.text.nested import get_field
 from foretell.text.yaml import load_documents
 
-_MAX_NESTED_TEXTS = 3
-_ASSIGNMENT = re.compile(r"""[ \t-]*+["']?([\w./-]++)["']?(?:: ++| ?= ?)(.++)""")
-_PUBLIC_KEY = re.compile(
+_MAX_EMBEDDING_DEPTH = 3
+# A line such as `salt: abc` or `SALT=abc`, but not `https://host`.
+_ASSIGNMENT = re.compile(r"""[ \t-]*+["']?(?P<key>[\w./-]++)["']?(?:: ++| ?= ?)(?P<value>.++)""")
+# Keys whose values may look random but are public: `imageTag` or `checksum/config`, but not `salt`.
+_NON_SECRET_KEY = re.compile(
     r"(?i)(?:image|repository|tag|version|revision|commit|ref|digest|sha|sha256|name)\Z|checksum"
 )
+# Hex with a prefix that identifies it as public, but not bare hex, which may be a token.
 _PUBLIC_ID = re.compile(
-    r"""sha(?:1|256|512):[0-9a-f]++                             # a digest
-      | (?:git[\w./-]{0,200}[/@]|ref=)[0-9a-f]{40}\b            # a commit in a URL
-      | \b[a-z]{1,12}-0[0-9a-f]{16}\b                           # an id of AWS, such as ami-0…
+    r"""sha(?:1|256|512):[0-9a-f]++                     # a digest: sha256:3f9a…
+      | (?:git[\w./-]{0,200}[/@]|ref=)[0-9a-f]{40}\b    # a commit in a URL: ?ref=3f9a…
+      | \b[a-z]{1,12}-0[0-9a-f]{16}\b                   # an AWS ID: ami-0a1b…
     """,
     re.VERBOSE,
 )
+# `q8Zt-1VnR-4kLw`, but not a sentence, a host or a URL.
 _ONE_WORD = re.compile(r"[\w+/=!@#$%^&*?~-]{11,}+")
+# `-` or `!`, but not the `+`, `/` and `=` of base64.
 _SYMBOL = re.compile(r"[!@#$%^&*?~-]")
 _MIN_GROUPED_LENGTH = 16
 
 
 class _Setting(NamedTuple):
-    """A value, and only its innermost key: the mistake may be that it's nested wrongly."""
+    """A string or integer in an input.
+
+    Attributes:
+        key: Only the innermost key, because wrong nesting may be why the render failed.
+        is_for_secret: The value is in a Secret's data, or in a patch for it.
+    """
 
     key: str
     value: str
@@ -42,32 +58,43 @@ class _Setting(NamedTuple):
 def find_input_secrets(
     inputs: Iterable[tuple[Any, Any]], related: Any, known: Collection[str]
 ) -> set[str]:
-    """Return the values to mask in some inputs, each given with its old and new content.
+    """Return the values to mask in the diff of the inputs.
 
-    Those are the values for a Secret, and the changed values that look random or whose key has a
-    `known` secret: on either side, or in the `related` values and objects.
+    Args:
+        inputs: The (old, new) content of each file, as parsed YAML or as text.
+        related: Other Helm values and objects, which are searched for the keys of known secrets.
+        known: The values that are already known to be secret.
     """
-    secrets, changed = set[str](), set[_Setting]()
-    for before, after in inputs:
-        old, new = set(_list_settings(before)), set(_list_settings(after))
+    secrets: set[str] = set()
+    changed: set[_Setting] = set()
+    for old_content, new_content in inputs:
+        old = set(_list_settings(old_content))
+        new = set(_list_settings(new_content))
         secrets.update(setting.value for setting in old | new if setting.is_for_secret)
         changed |= old ^ new
-    others = (x for x in _list_settings(related) if not _PUBLIC_KEY.search(x.key))
-    secret_keys = {setting.key for setting in (*changed, *others) if setting.value in known}
-    for key, value, _ in changed:
-        if key in secret_keys:
-            secrets.add(value)
-        elif "\n" not in value and not _PUBLIC_KEY.search(key):
-            secrets.update(_find_random_parts(value))
+
+    secret_keys = {setting.key for setting in changed if setting.value in known}
+    for setting in _list_settings(related):
+        if not _NON_SECRET_KEY.search(setting.key) and setting.value in known:
+            secret_keys.add(setting.key)
+
+    for setting in changed:
+        if setting.key in secret_keys:
+            secrets.add(setting.value)
+        elif "\n" not in setting.value and not _NON_SECRET_KEY.search(setting.key):
+            secrets.update(_find_random_parts(setting.value))
     return secrets
 
 
 def _find_random_parts(value: str) -> list[str]:
-    text = _PUBLIC_ID.sub("", value)
-    tokens = find_tokens(text)
-    if text != value or not _ONE_WORD.fullmatch(value):
+    """Return the tokens in a value, or the whole value if it's one word that contains a token."""
+    without_ids = _PUBLIC_ID.sub("", value)
+    tokens = find_tokens(without_ids)
+    if without_ids != value or not _ONE_WORD.fullmatch(value):
         return tokens
-    # A licence key, a UUID or a password with symbols has parts that are too short to classify.
+
+    # The groups of a UUID or a key such as `q8Zt-1VnR-4kLw-9XbC` are too short to classify, so join
+    # them first.
     may_be_grouped = len(value) >= _MIN_GROUPED_LENGTH and any(map(str.isdigit, value))
     if may_be_grouped and not resembles_name(value):
         tokens += find_tokens(_SYMBOL.sub("", value))
@@ -75,44 +102,55 @@ def _find_random_parts(value: str) -> list[str]:
 
 
 def _list_settings(value: Any, key: str = "", kind: str = "", depth: int = 0) -> Iterator[_Setting]:
-    """Yield the settings, also those in embedded YAML. `kind` is that of a patch's target."""
+    """Yield each string and integer, including those in embedded YAML such as an inline patch.
+
+    Args:
+        kind: The Kubernetes kind of the enclosing object, or of the enclosing patch's `target`.
+        depth: The number of strings that the value is embedded in.
+    """
     if isinstance(value, list):
         for element in value:
             yield from _list_settings(element, key, kind, depth)
     elif isinstance(value, dict):
         kind = str(get_field(value, "target", "kind") or value.get("kind") or kind)
-        for name, child in value.items():
-            child_key = value.get("name", name) if name == "value" else name
-            is_for_secret = _writes_to_secret(value, name, kind)
+        for field, child in value.items():
+            # Treat `{name: SALT, value: abc}` like `SALT: abc`.
+            child_key = value.get("name", field) if field == "value" else field
+            is_for_secret = _writes_to_secret(value, field, kind)
             for setting in _list_settings(child, str(child_key), kind, depth):
                 yield setting._replace(is_for_secret=True) if is_for_secret else setting
     elif type(value) in (str, int):
         text = str(value)
-        content = _parse(text) if depth < _MAX_NESTED_TEXTS else []
+        embedded = _parse_embedded(text) if depth < _MAX_EMBEDDING_DEPTH else []
         yield _Setting(key, text.strip(), is_for_secret=False)
-        yield from _list_settings(content, key, kind, depth + 1)
+        yield from _list_settings(embedded, key, kind, depth + 1)
 
 
 def _writes_to_secret(parent: dict[str, Any], key: str, kind: str) -> bool:
     """Return whether a field is a Secret's data, or the value of a JSON patch (RFC 6902) for it."""
-    if key != "value" or "op" not in parent:
+    is_patch_value = key == "value" and "op" in parent
+    if not is_patch_value:
         return kind == "Secret" and key in ("data", "stringData")
+
     path = str(parent.get("path"))
     if kind == "Secret":
-        return not path.startswith(("/metadata", "/type"))
+        return not path.startswith(("/metadata", "/type"))  # even a misspelled `/data` counts
+    # A patch that doesn't specify a kind may apply to a Secret too.
     return kind != "ConfigMap" and path.startswith(("/data", "/stringData"))
 
 
-def _parse(text: str) -> list[Any]:
+def _parse_embedded(text: str) -> list[Any]:
     """Return the maps and lists in a text. If it isn't YAML, read it line by line."""
     if "\n" not in text and not text.startswith(("[", "{")):
         return []
+
     with suppress(InvalidRequest):
         values = [document.value for document in load_documents(text, source="")]
         if all(isinstance(value, dict | list) for value in values):
             return values
+
     lines: list[Any] = []
     for line in text.splitlines():
         match = _ASSIGNMENT.fullmatch(line)
-        lines.append({match[1]: match[2].strip(" ,\"'")} if match else line)
+        lines.append({match["key"]: match["value"].strip(" ,\"'")} if match else line)
     return lines

@@ -2,10 +2,14 @@
 
 A Terraform provider may copy a sensitive input into an error message, or into an attribute that
 isn't marked as sensitive. The only way to find such a copy is to search for the value.
+
+The text isn't decoded. Instead, each secret is expanded into its *forms*, the strings that it turns
+into when it's escaped or encoded. For `a&b`, these include `a&amp;b`, `a%26b` and the hex `612662`.
 """
 
 import html
 import json
+import math
 import re
 import unicodedata
 from base64 import b64encode
@@ -15,25 +19,32 @@ from typing import Final
 import re2
 
 Span = tuple[int, int]
-"""Start and end of a part of a text."""
+"""The (start, end) offsets of a substring, as in a slice."""
 
+# Shorter base64 forms, and shorter lines of a multiline secret, aren't searched for.
 _MIN_ENCODED_LENGTH: Final = 7
 _MIN_LINE_LENGTH: Final = 16
-_URL_SAFE = str.maketrans("+/", "-_")
-_ESCAPED_IN_URLS: Final = tuple(re.compile(rf"[^A-Za-z0-9._~{extra}-]") for extra in ("/", "", " "))
-"""The characters that are escaped in a URL's path, in its query, and in form data (RFC 3986)."""
-_NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")
-_BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
+
+# The characters that are percent-encoded in each part of a URL (RFC 3986).
+_ESCAPED_IN_URLS: Final = {
+    "path": re.compile(r"[^A-Za-z0-9._~/-]"),  # `&`, but not `/`
+    "query": re.compile(r"[^A-Za-z0-9._~-]"),  # `&` and `/`, but not `~`
+    "form": re.compile(r"[^A-Za-z0-9._~ -]"),  # `&` and `/`, but not a space, which becomes `+`
+}
+_NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")  # `plum7-harbor`, but not `a&b`
+_BASE64_ALPHABET = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
+_TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
+
+# Limits for one `PatternSet`. RE2 takes seconds to compile long secrets, so it only gets prefixes.
 _MAX_RE2_BYTES: Final = 256 * 1024 * 1024
 _MAX_RE2_PATTERNS: Final = 10_000
 _MAX_PREFIX_LENGTH: Final = 12
-_COMPARISON_OVERHEAD: Final = 64
+
+# An attacker can craft a text that resembles many long secrets. To limit the time, each search has
+# a budget of compared characters, which grows with the length of the text.
 _MIN_BUDGET: Final = 6_400_000
 _BUDGET_PER_CHARACTER: Final = 640
-"""A search may compare `_MIN_BUDGET` characters, plus this many for each character of the text.
-
-This limits the search time if an attacker crafts a text to resemble many long secrets.
-"""
+_COMPARISON_OVERHEAD: Final = 64
 
 
 class PatternSet:
@@ -57,7 +68,9 @@ class PatternSet:
 class SecretIndex:
     """Finds copies of the given secrets, and of each long line of a multiline secret.
 
-    RE2 takes seconds to compile long secrets, so it only searches for their prefixes.
+    Most texts contain no secret, so one RE2 pass first checks for the prefix of any form. If there
+    is one, a window slides over the text. Wherever it equals a prefix, a substring is taken for
+    each length that forms with this prefix have, and is looked up in the sets of forms.
     """
 
     def __init__(self, secrets: Collection[str]) -> None:
@@ -65,11 +78,13 @@ class SecretIndex:
         self._literal |= {form for secret in secrets for form in _list_hex_forms(secret)}
         self._base64 = {form for secret in secrets for form in _list_base64_forms(secret)}
         forms = (self._literal | self._base64) - {""}
+
         prefixes = {form[:_MAX_PREFIX_LENGTH] for form in forms}
-        self._prefix_length = min(map(len, prefixes), default=0)
+        self._window_length = min(map(len, prefixes), default=0)
         self._lengths_by_prefix: dict[str, set[int]] = {}
         for form in forms:
-            self._lengths_by_prefix.setdefault(form[: self._prefix_length], set()).add(len(form))
+            self._lengths_by_prefix.setdefault(form[: self._window_length], set()).add(len(form))
+
         self._prefilter: PatternSet | None = None
         if len(prefixes) <= _MAX_RE2_PATTERNS:
             self._prefilter = PatternSet(map(re2.escape, prefixes))
@@ -77,39 +92,46 @@ class SecretIndex:
     def find_spans(self, text: str) -> Iterator[Span]:
         """Yield the spans of secrets, which may overlap.
 
-        If the search takes too long, the whole text counts as secret.
+        If the search exceeds its budget, the whole text counts as secret.
         """
         if self._prefilter and not self._prefilter.find_matching(text):
             return
+
         budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
-        base64_end = 0
+        last_base64_end = 0
         for start, candidate in self._list_candidates(text):
             end = start + len(candidate)
             budget -= _COMPARISON_OVERHEAD + len(candidate)
             if budget < 0:
                 yield 0, len(text)
                 return
+
             if candidate in self._literal:
                 yield start, end
-            elif candidate in self._base64 and end > base64_end:
-                base64_start, base64_end = _extend_to_base64_bounds(text, (start, end))
-                yield base64_start, base64_end
+            elif candidate in self._base64 and end > last_base64_end:
+                base64_start, last_base64_end = _extend_to_base64_bounds(text, (start, end))
+                yield base64_start, last_base64_end
 
     def _list_candidates(self, text: str) -> Iterator[tuple[int, str]]:
         """Yield (offset, substring) for each substring with the prefix and length of a secret."""
-        for start in range(len(text) - self._prefix_length + 1):
-            prefix = text[start : start + self._prefix_length]
+        for start in range(len(text) - self._window_length + 1):
+            prefix = text[start : start + self._window_length]
             if prefix in self._lengths_by_prefix:
                 for length in self._lengths_by_prefix[prefix]:
                     yield start, text[start : start + length]
 
 
 def merge_spans(spans: Iterable[Span]) -> list[Span]:
-    """Sort the spans, and join those that overlap."""
+    """Sort the spans, and join those that overlap or touch. Drop empty spans.
+
+    >>> merge_spans([(2, 4), (1, 3), (6, 6)])
+    [(1, 4)]
+    """
     merged: list[Span] = []
     for start, end in sorted(spans):
         if merged and start <= merged[-1][1]:
-            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+            previous_start, previous_end = merged[-1]
+            merged[-1] = (previous_start, max(end, previous_end))
         elif end > start:
             merged.append((start, end))
     return merged
@@ -140,7 +162,10 @@ def _list_plain_forms(secret: str) -> Iterator[str]:
     """Yield the secret and each of its long lines, as is and escaped. Skip PEM headers."""
     plain = secret.strip()
     yield from _list_escaped_forms(plain)
-    for line in plain.split("\n") if "\n" in plain else ():
+    if "\n" not in plain:
+        return
+
+    for line in plain.split("\n"):
         if len(line.strip()) >= _MIN_LINE_LENGTH and not line.startswith("-----"):
             yield from _list_escaped_forms(line.strip())
 
@@ -150,9 +175,12 @@ def _list_escaped_forms(text: str) -> Iterator[str]:
     yield text
     if _NEVER_ESCAPED.fullmatch(text):
         return
+
     for plain in {text, unicodedata.normalize("NFC", text), unicodedata.normalize("NFD", text)}:
-        yield from (plain, html.escape(plain), plain.replace("'", "''"))
-        yield plain.replace("${", "$${").replace("%{", "%%{")
+        yield plain
+        yield html.escape(plain)
+        yield plain.replace("'", "''")  # single-quoted YAML
+        yield plain.replace("${", "$${").replace("%{", "%%{")  # HCL
         yield from _list_json_forms(plain)
         yield from _list_url_forms(plain)
 
@@ -162,6 +190,7 @@ def _list_json_forms(text: str) -> Iterator[str]:
     for ascii_only in (True, False):
         json_escaped = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
         yield json_escaped
+        # Go's JSON encoder also escapes these three characters.
         yield json_escaped.replace("<", r"\u003c").replace(">", r"\u003e").replace("&", r"\u0026")
         yield json.dumps(json_escaped, ensure_ascii=ascii_only)[1:-1]
 
@@ -170,7 +199,7 @@ def _list_url_forms(text: str) -> Iterator[str]:
     """Yield the text URL-encoded for a path, a query and a form, in upper- and lowercase hex."""
     characters = "".join(set(text))
     for escape in ("%{:02X}", "%{:02x}"):
-        for reserved in _ESCAPED_IN_URLS:
+        for reserved in _ESCAPED_IN_URLS.values():
             escapes = {
                 ord(character): "".join(map(escape.format, character.encode()))
                 for character in reserved.findall(characters)
@@ -190,18 +219,21 @@ def _list_base64_forms(text: str) -> Iterator[str]:
     that also encode neighboring bytes are left out.
     """
     raw = text.strip().encode()
-    for offset, start in ((0, 0), (1, 2), (2, 3)):
+    for offset in range(3):
         encoded = b64encode(b"\0" * offset + raw).decode()
-        substring = encoded[start : (offset + len(raw)) * 8 // 6]
+        # A byte has 8 bits, and a base64 character has 6. Round inward at both ends.
+        start = math.ceil(offset * 8 / 6)
+        end = (offset + len(raw)) * 8 // 6
+        substring = encoded[start:end]
         if len(substring) >= _MIN_ENCODED_LENGTH:
-            yield from (substring, substring.translate(_URL_SAFE))
+            yield from (substring, substring.translate(_TO_URL_SAFE_BASE64))
 
 
 def _extend_to_base64_bounds(text: str, span: Span) -> Span:
     """Extend a span to the whole base64 text: adjacent characters can hold bits of the secret."""
     start, end = span
-    while start > 0 and text[start - 1] in _BASE64:
+    while start > 0 and text[start - 1] in _BASE64_ALPHABET:
         start -= 1
-    while end < len(text) and text[end] in _BASE64:
+    while end < len(text) and text[end] in _BASE64_ALPHABET:
         end += 1
     return start, end

@@ -1,8 +1,18 @@
-"""Build and combine flags, which say which parts of a value are sensitive.
+"""Build and combine *flags*, which mark the sensitive parts of a JSON value.
 
-Flags are nested like the value, as `before_sensitive` is in a Terraform plan. For example,
-`{"auth": True}` marks the field `auth` and everything below it. In flags that come from a provider
-schema or from `parse_path_rule`, the key "*" stands for every key or index.
+Flags are nested like the value, in the format of `before_sensitive` in a Terraform plan:
+
+    None, False or empty    nothing is marked
+    True                    the whole value is sensitive, including its keys
+    {"auth": True}          flags for each field
+    [None, True]            flags for each list item
+    {"*": {"pin": True}}    the same flags for every field or item
+
+In place of True, a leaf can be `INSIDE_SECRET`, `ADDRESS`, `PUBLIC` or `CACHEABLE`. `Walker`
+compares these markers by identity, so always use the constants.
+
+Flags come from Terraform plans, provider schemas (`read_schema_flags`), configured paths
+(`parse_path_rule`) and Kubernetes Secrets (`make_manifest_flags`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -52,21 +62,33 @@ def make_manifest_flags(manifest: Mapping[str, Any]) -> SensitiveFlags:
 def _make_secret_flags(secret: Any) -> SensitiveFlags:
     """Return flags for a Secret's data and for its unknown fields, which may be misplaced data."""
     if isinstance(secret, list):
-        return [_make_secret_flags(item) for item in secret]
+        return [_make_secret_flags(element) for element in secret]
     if not isinstance(secret, Mapping):
         return INSIDE_SECRET
+
     flags: SensitiveFlags = dict.fromkeys(secret.keys() - _READABLE_SECRET_FIELDS, INSIDE_SECRET)
     for key in ("data", "stringData"):
         if isinstance(secret.get(key), dict):
-            flags[key] = dict.fromkeys(secret[key], True)
-            if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
-                # Argo CD puts these names into its Applications, where they stay readable.
-                flags[key] |= dict.fromkeys(secret[key].keys() & {"name", "project"}, INSIDE_SECRET)
-    if isinstance(metadata := secret.get("metadata"), dict):
-        unknown = metadata.keys() - _METADATA_FIELDS.split()
-        invalid = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
-        flags["metadata"] = dict.fromkeys(unknown | invalid, INSIDE_SECRET)
+            flags[key] = _make_data_flags(secret, secret[key])
+    if isinstance(secret.get("metadata"), dict):
+        flags["metadata"] = _make_metadata_flags(secret["metadata"])
     return flags
+
+
+def _make_data_flags(secret: Mapping[str, Any], entries: dict[str, Any]) -> SensitiveFlags:
+    """Mark each entry separately, so that the keys stay readable."""
+    flags: SensitiveFlags = dict.fromkeys(entries, True)
+    if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
+        # Argo CD copies a cluster's name and project into Applications. With this weaker marker,
+        # the copies stay readable.
+        flags |= dict.fromkeys(entries.keys() & {"name", "project"}, INSIDE_SECRET)
+    return flags
+
+
+def _make_metadata_flags(metadata: dict[str, Any]) -> SensitiveFlags:
+    unknown = metadata.keys() - _METADATA_FIELDS.split()
+    malformed = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
+    return dict.fromkeys(unknown | malformed, INSIDE_SECRET)
 
 
 def _get_kind(manifest: Mapping[str, Any]) -> str:
@@ -75,7 +97,11 @@ def _get_kind(manifest: Mapping[str, Any]) -> str:
 
 
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
-    """Return flags that cover everything that `first` or `second` covers."""
+    """Return flags that cover everything that `first` or `second` covers.
+
+    >>> merge_flags([{"a": True}, None], {"*": {"b": True}})
+    [{'a': True, 'b': True}, {'b': True}]
+    """
     if not first or not second or first == second:
         return first or second
     match first, second:
@@ -89,7 +115,7 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
         case (list(items), {"*": wildcard}) | ({"*": wildcard}, list(items)):
             return [merge_flags(item, wildcard) for item in items]
         case _:
-            return True
+            return True  # one is True, or their shapes conflict: mask the whole value
 
 
 def get_child_flags(flags: SensitiveFlags, step: str | int) -> SensitiveFlags:
@@ -111,34 +137,37 @@ def get_field_flags(flags: SensitiveFlags, keys: Iterable[str]) -> Mapping[str, 
 
 
 def merge_flags_across_sides(
-    before: Any, after: Any, old: SensitiveFlags, new: SensitiveFlags
+    old: Any, new: Any, old_flags: SensitiveFlags, new_flags: SensitiveFlags
 ) -> tuple[SensitiveFlags, SensitiveFlags]:
-    """Return the (old, new) flags, with a value sensitive on both sides if it is on either.
+    """Return (old flags, new flags), in which a part is marked if either input marks it.
 
-    `old` and `new` are the flags of `before` and `after`. If a value stops being sensitive,
-    Terraform marks it only in `before`, so `after` would reveal it.
+    If a value stops being sensitive, Terraform marks only the old value, so the new one would
+    reveal it. The two results can differ, because list items may have moved.
     """
-    if old == new or True in (old, new):
-        return old or new, old or new
-    match before, after:
+    if old_flags == new_flags or True in (old_flags, new_flags):
+        return old_flags or new_flags, old_flags or new_flags
+
+    match old, new:
         case dict(), dict():
-            keys = before.keys() | after
-            old = {key: get_child_flags(old, key) for key in keys}
-            new = {key: get_child_flags(new, key) for key in keys}
+            keys = old.keys() | new
+            old_flags = {key: get_child_flags(old_flags, key) for key in keys}
+            new_flags = {key: get_child_flags(new_flags, key) for key in keys}
             for key in keys:
-                old[key], new[key] = merge_flags_across_sides(
-                    before.get(key), after.get(key), old[key], new[key]
+                old_flags[key], new_flags[key] = merge_flags_across_sides(
+                    old.get(key), new.get(key), old_flags[key], new_flags[key]
                 )
-            return old, new
+            return old_flags, new_flags
         case list(), list():
-            old = [get_child_flags(old, index) for index in range(len(before))]
-            new = [get_child_flags(new, index) for index in range(len(after))]
-            for i, j in align(before, after):
-                if i is not None and j is not None:
-                    old[i], new[j] = merge_flags_across_sides(before[i], after[j], old[i], new[j])
-            return old, new
+            old_flags = [get_child_flags(old_flags, index) for index in range(len(old))]
+            new_flags = [get_child_flags(new_flags, index) for index in range(len(new))]
+            for old_index, new_index in align(old, new):
+                if old_index is not None and new_index is not None:
+                    old_flags[old_index], new_flags[new_index] = merge_flags_across_sides(
+                        old[old_index], new[new_index], old_flags[old_index], new_flags[new_index]
+                    )
+            return old_flags, new_flags
         case _:
-            return merge_flags(old, new), merge_flags(old, new)
+            return merge_flags(old_flags, new_flags), merge_flags(old_flags, new_flags)
 
 
 def truncate_sensitive_path(path: Iterable[str | int], flags: SensitiveFlags) -> list[str | int]:
@@ -153,7 +182,11 @@ def truncate_sensitive_path(path: Iterable[str | int], flags: SensitiveFlags) ->
 
 
 def remove_sensitive_keys(tree: Any, flags: SensitiveFlags) -> Any:
-    """Return a tree such as `after_unknown` without the keys inside sensitive values."""
+    """Replace each sensitive subtree of `after_unknown` with False, as its keys may be secret.
+
+    >>> remove_sensitive_keys({"id": True, "tokens": {"abc": True}}, {"tokens": True})
+    {'id': True, 'tokens': False}
+    """
     if not flags or not isinstance(tree, dict | list):
         return tree
     if flags is True:
@@ -182,7 +215,10 @@ def normalize_flags(flags: Any) -> SensitiveFlags:
         case True:
             return True
         case dict():
-            fields = {key: item for key, value in flags.items() if (item := normalize_flags(value))}
+            fields = {}
+            for key, child in flags.items():
+                if normalized := normalize_flags(child):
+                    fields[key] = normalized
             return fields or None
         case list():
             items = [normalize_flags(item) for item in flags]
@@ -217,9 +253,10 @@ def _list_schemas(block: Mapping[str, Any], key: str) -> Iterable[tuple[str, Map
 
 
 def parse_path_rule(path: str) -> tuple[str, SensitiveFlags]:
-    """Split a path rule `TYPE.attribute.*.field` into the resource type and its flags.
+    """Split a path to mask into its resource type and flags. `*` is any type or element.
 
-    `*` stands for any type or any element. `env[*].value` equals `env.*.value`.
+    >>> parse_path_rule("my_job.env[*].value")
+    ('my_job', {'env': {'*': {'value': True}}})
     """
     resource_type, *steps = path.replace("[", ".").replace("]", "").split(".")
     flags: SensitiveFlags = True
