@@ -1,4 +1,8 @@
-"""Parse a secret into its fields if it's JSON, YAML, a URL or a connection string."""
+"""Parse a structured secret into fields: JSON, YAML, a URL or a connection string.
+
+If `Server=db;Password=abc` is secret, a copy of just the password must be masked too, while the
+server's name should stay readable. Parsing lets the caller treat each field according to its key.
+"""
 
 import re
 from collections.abc import Iterator
@@ -14,32 +18,50 @@ from foretell.text.exact_json import parse_json_container
 from foretell.text.yaml import ParseError, YamlLimits, load_documents, parse_yaml
 
 YAML_LIMITS: Final = YamlLimits(characters=4 * 1024 * 1024, alias_nodes=10_000)
-_URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
-_DATABASE_SCHEME = re.compile("postgres|mysql|mariadb|mongodb")
-_SEPARATORS: Final = (";", "\n", " ")
-_SETTING = re.compile(r"\s*(?:export\s+)?([A-Za-z_][\w .-]{0,99})=(?!=)(.*)", re.DOTALL)
-_COMMENT = re.compile(r"\s*(?:[#;\[].*)?")
-_ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
-_YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTILINE)
+# The end of `abc #10`, but not of `abc#10`.
 YAML_COMMENT: Final = re.compile(r"[ \t]#.*")
+# `host: db` or `- "host":`, but not `user:password`.
+_YAML_KEY = re.compile(r"""^[ \t-]*+["']?[\w./-]++["']?:(?:[ \t]|$)""", re.MULTILINE)
+
+# `https://host/a` or `jdbc:mysql://db`, but not `curl https://host`.
+_URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
+# Schemes whose path is a database name: `postgresql` or `mongodb+srv`, but not `https`.
+_DATABASE_SCHEME = re.compile("postgres|mysql|mariadb|mongodb")
+
+_SETTING_SEPARATORS: Final = (";", "\n", " ")
+# `User Id=app` or `export A=b`, but not the base64 `YQ==`.
+_SETTING = re.compile(
+    r"\s*(?:export\s+)?(?P<key>[A-Za-z_][\w .-]{0,99})=(?!=)(?P<value>.*)", re.DOTALL
+)
+# A blank line, `# note`, `; note` or `[section]`, but not `a=b # note`.
+_IGNORED_LINE = re.compile(r"\s*(?:[#;\[].*)?")
+# The value in `PWD={abc}`, but not the JSON `{"a": 1}`.
+_ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
 
 
 def parse_fields(text: str) -> Any:
-    """Parse JSON, YAML, a URL or `key=value` settings into an object or list, or return None."""
+    """Return the fields of a text as a dict or list, or None if it has no known structure.
+
+    >>> parse_fields("Server=db;Password=abc")
+    {'Server': ['db'], 'Password': ['abc']}
+    """
     if (value := parse_json_container(text)) is not None:
         return value
     if (encoded := decode_text(text)) is not None:
         return parse_fields(encoded.text)
     if _URL.fullmatch(text.strip()):
         return _parse_url(text.strip())
-    for separator in _SEPARATORS:
+    for separator in _SETTING_SEPARATORS:
         if settings := _parse_settings(text, separator):
             return settings
     return _parse_yaml(text) if _YAML_KEY.search(text) else None
 
 
 def is_config_file(text: str) -> bool:
-    """Return whether a text with fields is a file of settings, unlike a URL or a list."""
+    """Return whether a text that `parse_fields` accepts is a config file.
+
+    URLs, one-line connection strings and JSON lists aren't.
+    """
     if (value := parse_json_container(text)) is not None:
         return isinstance(value, dict)
     return "\n" in text or _YAML_KEY.match(text) is not None
@@ -62,38 +84,46 @@ def list_unquoted_parts(secret: str, *, split_at_commas: bool) -> Iterator[str]:
             yield from dict.fromkeys(str(part) for part in parts if type(part) in (str, int))
 
 
-def _parse_url(text: str) -> Any:
+def _parse_url(text: str) -> dict[str, Any] | None:
+    """Return the parts of a URL. Their keys matter: they decide which parts count as secret."""
     try:
         url = urlsplit(text.removeprefix("jdbc:"))
-        host, user, password = url.hostname, url.username, url.password
+        host = url.hostname
+        user = url.username
+        password = url.password
     except ValueError:
         return None
+
     # A user without a password may be a token, as in `https://TOKEN@host`.
-    login = {"password": password, "user": user} if password else {"password": user}
+    credentials = {"password": password, "user": user} if password else {"password": user}
+    path_key = "database" if _DATABASE_SCHEME.match(url.scheme) else "path"
     return {
-        **{key: unquote(value) for key, value in login.items() if value},
+        **{key: unquote(value) for key, value in credentials.items() if value},
         **dict(parse_qsl(url.query)),
         "host": host,
-        "database" if _DATABASE_SCHEME.match(url.scheme) else "path": url.path.split("/"),
-        "query": None if "=" in url.query else url.query,
+        path_key: url.path.split("/"),
+        "query": None if "=" in url.query else url.query,  # `parse_qsl` drops a bare `?TOKEN`
         "fragment": url.fragment,
     }
 
 
 def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
-    """Parse a connection string or an `.env` file into {key: values}.
+    """Parse a connection string, `.env` or INI file. Return None for other text.
 
-    Returns None for other text, and for a single unquoted `a=b`, which may be a password with `=`.
+    Each key has a list of values, because it can occur in several INI sections.
     """
-    parts = [part for part in text.split(separator) if not _COMMENT.fullmatch(part)]
-    settings = [match for part in parts if (match := _SETTING.fullmatch(part))]
-    may_be_single_value = len(settings) == 1 and not settings[0][2].startswith(('"', "'"))
-    if len(settings) < len(parts) or may_be_single_value:
+    parts = [part for part in text.split(separator) if not _IGNORED_LINE.fullmatch(part)]
+    settings = [match for match in map(_SETTING.fullmatch, parts) if match]
+    if len(settings) < len(parts):
         return None
-    values: dict[str, list[str]] = {}
-    for match in settings:
-        values.setdefault(match[1].strip(), []).append(_unquote_setting(match[2].strip()))
-    return values
+    if len(settings) == 1 and not settings[0]["value"].startswith(('"', "'")):
+        return None  # a single unquoted `a=b` may be a password that contains `=`
+
+    values_by_key: dict[str, list[str]] = {}
+    for setting in settings:
+        value = _unquote_setting(setting["value"].strip())
+        values_by_key.setdefault(setting["key"].strip(), []).append(value)
+    return values_by_key
 
 
 def _unquote_setting(value: str) -> str:

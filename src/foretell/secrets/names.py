@@ -1,6 +1,12 @@
-"""Decide whether a value's name, such as `password`, indicates a secret.
+"""Decide whether the name of a key, variable or option indicates a secret.
 
-Names are compared in snake case, so `db_password`, `DB-PASSWORD` and `dbPassword` are the same.
+A name is secret if it has a word such as `password`, unless it only describes or locates a secret:
+
+>>> [DEFAULT_NAMES.is_secret(name) for name in ("dbPassword", "password_length", "bypass")]
+[True, False, False]
+
+Most patterns here apply to normalized names. `DB-PASSWORD` and `dbPassword` both become
+`_db_password_`, so `_` in a pattern is a word boundary.
 """
 
 import re
@@ -74,29 +80,45 @@ _NON_SECRET_WORDS: Final = """
 """
 _NON_SECRET_SUFFIXES: Final = frozenset(_NON_SECRET_WORDS.split())
 """A name that ends in one of these words describes or locates a secret, as `token_ttl` does."""
-_NON_SECRET_NAME: Final = re.compile(
-    r"_(?:public|publishable|kms|partition|sort|range|routing|object|s3|cache|project|primary"
-    r"|idempotency|state|site|topology|password)_key_\Z|_public_key"
-    r"|_(?:max|no|existing|checksum|automount|image_pull|http|dkim)_(?:\w{0,60}_)?(?:secret|token|password)"
-    r"|_cert_hash_\Z|_tokens_per_|_(?:proxy|fastcgi|uwsgi|grpc)_pass_"
-    r"|secret(?:name|ref)s?_\Z"
-)
-"""More names that aren't secret, such as `kms_key`, `max_tokens` and `existingSecret`."""
+
+_NON_SECRET_FORMATS: Final = {
+    # `kms_key`, but not `stripe_key`.
+    "other kind of key": (
+        r"_(?:public|publishable|kms|partition|sort|range|routing|object|s3|cache|project|primary"
+        r"|idempotency|state|site|topology|password)_key_\Z"
+    ),
+    # `public_key_pem`, but not `private_key_pem`.
+    "public key": r"_public_key",
+    # `max_tokens` or `existing_db_secret`, but not `db_secret`.
+    "setting": (
+        r"_(?:max|no|existing|checksum|automount|image_pull|http|dkim)_"
+        r"(?:\w{0,60}_)?(?:secret|token|password)"
+    ),
+    "certificate hash": r"_cert_hash_\Z",  # `token_ca_cert_hash`, but not `password_hash`
+    "rate limit": r"_tokens_per_",  # `tokens_per_fill`, but not `tokens`
+    "nginx directive": r"_(?:proxy|fastcgi|uwsgi|grpc)_pass_",  # `proxy_pass`, but not `db_pass`
+    "reference": r"secret(?:name|ref)s?_\Z",  # `tlssecretref`, but not `secretkey`
+}
+_NON_SECRET_NAME: Final = re.compile("|".join(_NON_SECRET_FORMATS.values()))
+# Words that contain a secret word by chance: `secretary` or `tokenizer`, but not `tokens`.
 _UNRELATED_WORD: Final = re.compile(r"secretar|tokeni[sz]")
 
+# Terraform attributes that identify a resource: `function_name` or `bucket`, but not `secret_id`.
 NAMING_ATTRIBUTE: Final = (
     r"(?:\w+_)?(?:name|identifier)|id|bucket|arn|project|domain|repository"
     r"|(?:account|project|cluster|instance|replication_group|dataset|table|repository)_id"
 )
-"""Terraform attributes that identify the object that is created, changed or destroyed."""
+# Before normalization: `STRIPE_KEY` or `Authorization`, but not the attribute `authorization`.
 _VARIABLE_OR_HEADER: Final = re.compile(
     r"[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+|(?:Proxy-)?Authorization|(?:Set-)?Cookie"
 )
 _MAX_NAME_LENGTH: Final = 200
+# Before and after `CA` in `clientCASecret`, but nowhere in `PASSWORD`.
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+# In `db-password` or `db.password`, but not in `dbPassword`.
 _SEPARATORS: Final = re.compile(r"[\W_]+")
+# The domain in `token.actions.githubusercontent.com:sub`, but nothing in `auth.password`.
 _DOMAIN_PREFIX: Final = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+[a-z]{2,}[/:]|secretsmanager:")
-"""The domain in a name such as `token.actions.githubusercontent.com:sub`."""
 
 
 def _list_name_patterns() -> Iterator[str]:
@@ -107,8 +129,11 @@ def _list_name_patterns() -> Iterator[str]:
         yield from (f"_{word}_$" for word in last_word)
 
 
+# `_dbpassword_` or `_db_pass_`, but not `_bypass_`.
 _SECRET_NAME: Final = re.compile("|".join(_list_name_patterns()))
+# `_stripe_key_` or `_stripe_key_2_`, but not `_key_buffer_`.
 _SECRET_VARIABLE: Final = re.compile(rf"_(?:{'|'.join(_SECRET_VARIABLE_SUFFIXES)})_(?:\d+_)?\Z")
+# A prefilter for raw text that ignores word boundaries: `API-Key` or `bypass`, but not `replicas`.
 _ANY_SPELLING: Final = PatternSet(
     "(?i)" + word.replace("_", "[^a-z]*")
     for spellings in (*_SECRET_NAMES.values(), _SECRET_VARIABLE_SUFFIXES)
@@ -118,9 +143,11 @@ _ANY_SPELLING: Final = PatternSet(
 
 @dataclass(frozen=True)
 class SecretNames:
-    """Decides which names indicate a secret.
+    """The built-in rules for secret names, with the user's overrides.
 
-    `mask` and `show` are case-insensitive globs that override the built-in list of names.
+    Attributes:
+        mask: Case-insensitive globs for more names to mask (`maskNames`).
+        show: Globs for names not to mask (`showNames`). They take precedence over `mask`.
     """
 
     mask: tuple[str, ...] = ()
@@ -129,7 +156,8 @@ class SecretNames:
     def is_secret(self, name: str, *, is_variable: bool = False) -> bool:
         """Return whether a value with this name is secret.
 
-        Set `is_variable` for the name of a variable or setting, as opposed to an attribute.
+        Set `is_variable` for the name of a variable or setting, as opposed to an attribute. Then
+        a last word such as `key` or `auth` is enough.
         """
         if (override := self.get_override(name)) is not None:
             return override
@@ -146,7 +174,7 @@ class SecretNames:
         return None
 
     def may_occur_in(self, text: str) -> bool:
-        """Return whether the text may have a name such as `password`. Fast, but not exact."""
+        """Quickly check whether a text may contain a secret name. False positives are common."""
         return bool(self.mask or _ANY_SPELLING.find_matching(text))
 
 
@@ -161,6 +189,7 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
     words = normalize_name(name)
     if _SECRET_NAME.search(_UNRELATED_WORD.sub("x", words)):
         return True
+
     is_variable = is_variable or _VARIABLE_OR_HEADER.fullmatch(name) is not None
     return is_variable and _SECRET_VARIABLE.search(words) is not None
 
@@ -173,6 +202,7 @@ def is_non_secret_key(name: str) -> bool:
     words = normalize_name(name)
     if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
         return False
+
     last_word = words.strip("_0123456789").rpartition("_")[2]
     return last_word in _NON_SECRET_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
 
@@ -189,5 +219,5 @@ def _is_too_long_for_name(name: str) -> bool:
 
 
 def get_name_patterns(settings: CompareSettings) -> SecretNames:
-    """Return the patterns that decide which names are secret."""
+    """Return the rules for secret names, with the configured `maskNames` and `showNames`."""
     return SecretNames(settings.mask_names, settings.show_names)

@@ -1,110 +1,199 @@
-"""Find values with a secret name in scripts, settings files, SQL and XML.
+"""Find secrets in scripts, settings files, SQL and XML.
 
-Such a text is often a template or a fragment, so this matches patterns and parses nothing.
+Such text is often a template or a fragment that no parser accepts, so this uses patterns. They find
+values with a secret name (`--token abc`), and the passwords of well-known commands (`mysql -pabc`).
+
+The text is untrusted. Length limits and possessive quantifiers (`++`, `*+`) keep the search linear.
+Each pattern has more examples in tests/unit/secrets/test_pattern_examples.py.
 """
 
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from foretell.secrets.names import SecretNames
-from foretell.secrets.readable import is_ref_or_setting
+from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import PatternSet, Span
 
 _QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
-_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
-_ARGUMENTS: Final = r"[^\n|;]{0,300}?"
-"""The arguments of a command. Their length is limited so that the search takes linear time."""
+_SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
+_OTHER_ARGUMENTS: Final = r"[^\n|;]{0,300}?"
+_NAME: Final = r"(?P<name>[A-Za-z_][\w.-]*+)"
 
-_ASSIGNED_NAME = re.compile(r"(?<![\w.-])-{0,2}([A-Za-z_][\w.-]*+)[\"']?=(?!=)")
+# `password=` or `--token=`, but not the comparison `password==`.
+_ASSIGNED_NAME = re.compile(rf"(?<![\w.-])-{{0,2}}{_NAME}[\"']?=(?!=)")
+# The value after the `=`: all of `a,b`, but only the `a` of `a,ssl=True`.
 _ASSIGNED_VALUE = re.compile(
-    rf"{_QUOTED}|\$\([^)\n]{{0,1000}}+\)|(?>[^\s;,&\"']|,(?=\w)(?![\w.-]{{1,99}}=))++"
+    rf"{_QUOTED}"
+    r"|\$\([^)\n]{0,1000}+\)"  # $(command)
+    r"|(?>[^\s;,&\"']|,(?=\w)(?![\w.-]{1,99}=))++"  # unquoted, up to the next setting
 )
-_NAME_AND_VALUE: Final = (
-    re.compile(rf"(?<![\w-])--?([A-Za-z][\w-]++)[ \t]+(?!-)({_WORD})"),  # --name value
-    re.compile(  # the whole line after `name:`, `name =` or `$name =`
-        r"^[ \t]*(?:-[ \t]+)*(?:export[ \t]+)?[\"']?(?:\$(?:env:)?)?([A-Za-z_][\w./-]*+)[\"']?"
-        r"[ \t]*(?:=(?!=)|:(?=[ \t]))[ \t]*([^\s;][^\n;]*+(?>;(?![\w .-]{1,99}=)[^\n;]*+)*+)",
-        re.MULTILINE,
-    ),
-    re.compile(  # {name: value}
-        r"""[{,]\s*["']?([A-Za-z_][\w-]*+)["']?[ \t]*:"""
-        r"""[ \t]*("(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s,}"']+)"""
-    ),
-    re.compile(rf"(?<![\w.-])([A-Za-z_][\w.-]*+)[\"']?[ \t]+(?:=>?|:=)[ \t]+({_QUOTED})"),  # code
-    re.compile(  # a line of `name value` or `name:value`. Requires a digit, to skip prose.
-        r"^[ \t]*+(?:ENV )?([A-Za-z_][\w.-]*+)(?:[ \t]++|:)(?=[^\s\d]*+\d)([^\s:;=/]{8,}+);?$",
-        re.MULTILINE,
-    ),
-    re.compile(r"(?i)(?:^|;) ?((?:[a-z]++ ){1,2}key)=(?!\$)([^\s;]++)"),  # Api Key=value;
-    re.compile(r"<([A-Za-z][\w.:-]*+)(?:\s[^<>]{0,300})?>([^<]+)</"),  # <name>value</name>
-    re.compile(  # <add key="name" value="value"/>
-        r"""<[^<>]{0,300}?\s(?:key|name)=["']([^"'<>]+)["'][^<>]{0,300}?\svalue=(["'][^"'<>]+["'])"""
-    ),
-)
-"""Notations besides `name=value`. Group 1 is the name, and group 2 the value."""
-_COMMANDS: Final = tuple(
-    (hint, re.compile(pattern.replace("WORD", _WORD).replace("ARGUMENTS", _ARGUMENTS)))
-    for hint, pattern in (
-        ("curl", r"""\bcurl\bARGUMENTS\s(?:-u|--(?:proxy-)?user)[ =]?["']?[^\s:"'$]+:([^\s"']+)"""),
-        (" -p", r"\b(?:mysql\w*|mariadb\w*|sshpass)\bARGUMENTS\s-p(WORD)"),
-        (" -p", r"\b(?:sshpass|login|useradd|usermod)\bARGUMENTS\s-p[ \t]+(WORD)"),
-        ("vault login", r"\bvault login[ \t]+(?!-)(WORD)"),
-        ("requirepass", r"\brequirepass[ \t]+(WORD)"),
-        ("@tcp(", r"\w:([^\s:]{1,256})@tcp\("),
-        ("jdbc:oracle", r"\bjdbc:oracle:\w{1,9}:\w{1,128}/([^\s:]{1,256})@"),
-        ("redis-cli", r"\bredis-cli\bARGUMENTS\s-a[ \t]+(WORD)"),
-        ("echo", r"\becho[ \t]+(?:-n[ \t]+)?(WORD)[ \t]*\|ARGUMENTS(?:-stdin|passwd\b|sudo -S)"),
-        ("securestring", r"(?i:convertto-securestring(?: -string)?)[ \t]+(WORD)"),
-        ("identified", r"(?i:\bidentified(?: with \S+)? by)[ \t]+('[^'\n]*'|\"[^\"\n]*\")"),
-        ("password '", r"(?i:\b(?:user|role|login)\b[^;]{0,200}?\bpassword)[ \t]+('[^'\n]*')"),
-        ("machine", r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
-    )
-)
-"""(hint, pattern) for each command that takes a password. The pattern captures the password.
 
-For speed, a pattern runs only if the lowercased text contains its hint.
-"""
+# Notations besides `name=value`. The group `value` is masked if the group `name` is a secret name.
+_NAME_AND_VALUE: Final = {
+    # `--token abc`, but not `--token --verbose`.
+    "option": re.compile(
+        rf"(?<![\w-])--?(?P<name>[A-Za-z][\w-]++)[ \t]+(?!-)(?P<value>{_SHELL_WORD})"
+    ),
+    # `password: two words` or `$password = abc`, but not `password == abc`.
+    "rest of line": re.compile(
+        r"^[ \t]*(?:-[ \t]+)*"  # indentation and YAML list markers
+        r"(?:export[ \t]+)?[\"']?(?:\$(?:env:)?)?"  # `export `, `$` or `$env:`
+        r"(?P<name>[A-Za-z_][\w./-]*+)[\"']?"
+        r"[ \t]*(?:=(?!=)|:(?=[ \t]))[ \t]*"  # `=` or `: `
+        r"(?P<value>[^\s;][^\n;]*+(?>;(?![\w .-]{1,99}=)[^\n;]*+)*+)",  # stops at `;Next=`
+        re.MULTILINE,
+    ),
+    # `{password: abc}` or `, "password": "abc"`, but not `{password}`.
+    "inline map": re.compile(
+        r"""[{,]\s*["']?(?P<name>[A-Za-z_][\w-]*+)["']?[ \t]*:"""
+        r"""[ \t]*(?P<value>"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s,}"']+)"""
+    ),
+    # `password = "abc"`, also with `=>` or `:=`, but not `password = read()`.
+    "source code": re.compile(
+        rf"(?<![\w.-]){_NAME}[\"']?[ \t]+(?:=>?|:=)[ \t]+(?P<value>{_QUOTED})"
+    ),
+    # `ENV TOKEN hunter22` or `token:hunter22`, but not `password required`.
+    "two-word line": re.compile(
+        rf"^[ \t]*+(?:ENV )?{_NAME}(?:[ \t]++|:)"
+        r"(?=[^\s\d]*+\d)"  # require a digit, to skip prose
+        r"(?P<value>[^\s:;=/]{8,}+);?$",
+        re.MULTILINE,
+    ),
+    # `Host=db;Api Key=abc`, but not `Api Key=$KEY`.
+    "key with spaces": re.compile(
+        r"(?i)(?:^|;) ?(?P<name>(?:[a-z]++ ){1,2}key)=(?!\$)(?P<value>[^\s;]++)"
+    ),
+    # `<password>abc</password>`, but not `<password/>`.
+    "XML element": re.compile(
+        r"<(?P<name>[A-Za-z][\w.:-]*+)(?:\s[^<>]{0,300})?>(?P<value>[^<]+)</"
+    ),
+    # `<add key="ApiKey" value="abc"/>`, but not `<add key="ApiKey"/>`.
+    "XML attributes": re.compile(
+        r"""<[^<>]{0,300}?\s(?:key|name)=["'](?P<name>[^"'<>]+)["']"""
+        r"""[^<>]{0,300}?\svalue=(?P<value>["'][^"'<>]+["'])"""
+    ),
+}
+
+
+class _Command(NamedTuple):
+    """A command, statement or connection string that has a password at a fixed position.
+
+    Attributes:
+        hint: For speed, the pattern runs only if the lowercased text contains this.
+        pattern: Its only group captures the password.
+    """
+
+    hint: str
+    pattern: re.Pattern[str]
+
+
+def _command(hint: str, pattern: str) -> _Command:
+    return _Command(hint, re.compile(pattern))
+
+
+_COMMANDS: Final = {
+    # `curl -u admin:abc`, but not `curl -u $USER:$PASS`.
+    "curl": _command(
+        "curl",
+        rf"\bcurl\b{_OTHER_ARGUMENTS}\s(?:-u|--(?:proxy-)?user)[ =]?"
+        r"""["']?[^\s:"'$]+:([^\s"']+)""",
+    ),
+    # `mysql -pabc`, but not `mysql -p db`, which prompts for the password.
+    "attached -p": _command(
+        " -p", rf"\b(?:mysql\w*|mariadb\w*|sshpass)\b{_OTHER_ARGUMENTS}\s-p({_SHELL_WORD})"
+    ),
+    # `docker login -p abc`, but not `docker run -p 8080:80`.
+    "separate -p": _command(
+        " -p", rf"\b(?:sshpass|login|useradd|usermod)\b{_OTHER_ARGUMENTS}\s-p[ \t]+({_SHELL_WORD})"
+    ),
+    # `vault login abc`, but not `vault login -method=oidc`.
+    "Vault": _command("vault login", rf"\bvault login[ \t]+(?!-)({_SHELL_WORD})"),
+    # `requirepass abc`, but not `requirepass` at the end of a line.
+    "redis.conf": _command("requirepass", rf"\brequirepass[ \t]+({_SHELL_WORD})"),
+    # `app:abc@tcp(db)`, but not `app@tcp(db)`.
+    "Go MySQL DSN": _command("@tcp(", r"\w:([^\s:]{1,256})@tcp\("),
+    # `jdbc:oracle:thin:app/abc@db`, but not `jdbc:oracle:thin:@db`.
+    "Oracle JDBC": _command("jdbc:oracle", r"\bjdbc:oracle:\w{1,9}:\w{1,128}/([^\s:]{1,256})@"),
+    # `redis-cli -a abc`, but not `redis-cli ping; ls -a dir`.
+    "redis-cli": _command(
+        "redis-cli", rf"\bredis-cli\b{_OTHER_ARGUMENTS}\s-a[ \t]+({_SHELL_WORD})"
+    ),
+    # `echo abc | docker login --password-stdin`, but not `echo abc | wc`.
+    "stdin": _command(
+        "echo",
+        rf"\becho[ \t]+(?:-n[ \t]+)?({_SHELL_WORD})[ \t]*"
+        rf"\|{_OTHER_ARGUMENTS}(?:-stdin|passwd\b|sudo -S)",
+    ),
+    # `ConvertTo-SecureString abc`, but not `ConvertFrom-SecureString abc`.
+    "PowerShell": _command(
+        "securestring", rf"(?i:convertto-securestring(?: -string)?)[ \t]+({_SHELL_WORD})"
+    ),
+    # `IDENTIFIED BY 'abc'`, but not `identified by name`.
+    "MySQL user": _command(
+        "identified", r"(?i:\bidentified(?: with \S+)? by)[ \t]+('[^'\n]*'|\"[^\"\n]*\")"
+    ),
+    # `CREATE USER app PASSWORD 'abc'`, but not `the password 'abc' is short`.
+    "PostgreSQL user": _command(
+        "password '", r"(?i:\b(?:user|role|login)\b[^;]{0,200}?\bpassword)[ \t]+('[^'\n]*')"
+    ),
+    # `machine host login me password abc`, but not `machine password reset`.
+    ".netrc": _command("machine", r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
+}
+# All hints in one pass: `CURL`, but not `wget`.
+_COMMAND_HINTS: Final = PatternSet(
+    f"(?i){re.escape(command.hint)}" for command in _COMMANDS.values()
+)
+
+# A secret's name, which stays readable: `gcloud secrets … --secret db`, but not `app --secret abc`.
 _SECRET_LOOKUP = re.compile(
     r"\b(?:secretsmanager|gcloud secrets)\b(?:[^|;&\n]|\\\n){0,300}?"
-    rf"\s--secret(?:-id)?[= \t]+({_WORD})"
+    rf"\s--secret(?:-id)?[= \t]+(?P<name>{_SHELL_WORD})"
 )
-"""A command that reads from a cloud's secret manager. Group 1 is a secret's name, not its value."""
-_COMMAND_HINTS: Final = PatternSet(f"(?i){re.escape(hint)}" for hint, _ in _COMMANDS)
-
-
-def may_have_named_secret(text: str, names: SecretNames) -> bool:
-    """Return whether the text may have a name such as `token`, or a command with a password."""
-    return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
 def find_secrets_in_script(text: str, names: SecretNames) -> Iterator[Span]:
-    """Yield the spans of secrets in text such as `password=…` or `--token …`.
+    """Yield the (start, end) offsets of secrets, which may overlap. Skip references.
 
-    Skips references such as `$TOKEN`. The spans may overlap.
+    >>> list(find_secrets_in_script("run --token abc --password $PASSWORD", SecretNames()))
+    [(12, 15)]
     """
-    # In `aws secretsmanager … --secret-id NAME`, the value is just the secret's name.
-    skipped = {match.start(1) for match in _SECRET_LOOKUP.finditer(text)} if "--sec" in text else ()
+    secret_name_starts = set()
+    if "--sec" in text:
+        secret_name_starts = {match.start("name") for match in _SECRET_LOOKUP.finditer(text)}
+
     for start, end in _match_patterns(text, names):
-        if start not in skipped and not is_ref_or_setting(text[start:end].strip(" \t\r\"',")):
+        if start in secret_name_starts:
+            continue
+        if not is_ref_or_setting(text[start:end].strip(" \t\r\"',")):
             yield start, end
+
+
+def may_have_named_secret(text: str, names: SecretNames) -> bool:
+    """Quickly check for a name such as `token`, or a command that takes a password."""
+    return names.may_occur_in(text) or bool(_COMMAND_HINTS.find_matching(text))
 
 
 def _match_patterns(text: str, names: SecretNames) -> Iterator[Span]:
     yield from _find_assignments(text, names)
-    for pattern in _NAME_AND_VALUE:
-        yield from (match.span(2) for match in pattern.finditer(text) if names.is_secret(match[1]))
+
+    for pattern in _NAME_AND_VALUE.values():
+        for match in pattern.finditer(text):
+            if names.is_secret(match["name"]):
+                yield match.span("value")
+
     lowered = text.lower()
-    for hint, pattern in _COMMANDS:
-        if hint in lowered:
-            yield from (match.span(1) for match in pattern.finditer(text))
+    for command in _COMMANDS.values():
+        if command.hint in lowered:
+            yield from (match.span(1) for match in command.pattern.finditer(text))
 
 
 def _find_assignments(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the secret values of `name=value`, even if nested as in `--set=password=…`."""
-    value_end = 0
-    for name in _ASSIGNED_NAME.finditer(text):
-        is_secret = name.start() >= value_end and names.is_secret(name[1])
-        if is_secret and (value := _ASSIGNED_VALUE.match(text, name.end())):
-            value_end = value.end()
+    previous_secret_end = 0
+    for assignment in _ASSIGNED_NAME.finditer(text):
+        if assignment.start() < previous_secret_end or not names.is_secret(assignment["name"]):
+            continue
+        if value := _ASSIGNED_VALUE.match(text, assignment.end()):
+            previous_secret_end = value.end()
             yield value.span()

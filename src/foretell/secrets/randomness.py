@@ -1,4 +1,9 @@
-"""Distinguish generated strings from words."""
+"""Distinguish generated strings, such as `q8Zt1VnR4kLw`, from words and names.
+
+Generated text switches often between upper case, lower case and digits, and has letter pairs that
+are rare in words. This is a heuristic: it misses about 1 in 15 all-lowercase secrets. After
+changing a threshold, run tests/unit/secrets/test_secret_properties.py.
+"""
 
 import re
 from itertools import pairwise
@@ -21,19 +26,28 @@ _COMMON_PAIRS: Final = frozenset(_COMMON_PAIRS_TEXT.split())
 
 They are fewer than half of all possible pairs, so most pairs in random text aren't listed.
 """
+
+# `mainDb2` has the segments `main`, `Db` and `2`. Punctuation belongs to no segment.
 _SEGMENT: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _MIN_AVERAGE_SEGMENT_LENGTH: Final = 3
+# `deadbeefcafe` or `e3b0c44298fc1c14`, but not the short `face2024`.
 _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")
+# Seven consonants in a row: in `xkqzvwpt`, but not in `strengths`.
 _UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{7}")
+# `q8Zt1VnR4kL`, but not `q8Zt-1VnR-4kLw`.
 _LONG_WORD: Final = re.compile(r"[A-Za-z\d]{11,}")
-_LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")  # not hex or a UUID
+# `shop-db.v2`, but not `Shop`, hex or a UUID. Kubernetes names have up to 253 characters.
+_LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")
+_WORD_SEPARATOR: Final = re.compile("[._-]")  # in `shop-db`, but not in `shopDb`
+
+# Limits for each word of a name.
 _MAX_RARE_LETTER_PAIRS: Final = 4
 _MAX_RARE_PAIRS: Final = 5  # also counts pairs of a letter and a digit, such as `a7`
 
 
 def is_random(word: str) -> bool:
     """Return whether a sequence of letters and digits looks generated."""
-    segments = _SEGMENT.findall(word)  # `mainDb2` has the segments `main`, `Db` and `2`
+    segments = _SEGMENT.findall(word)
     return (
         len(word) < _MIN_AVERAGE_SEGMENT_LENGTH * len(segments)
         or _HEX.fullmatch(word) is not None
@@ -54,8 +68,9 @@ def resembles_name(text: str) -> bool:
     """
     if not _LOWERCASE_NAME.fullmatch(text):
         return False
+
     pair_count = rare_count = 0
-    for word in re.split("[._-]", text):
+    for word in _WORD_SEPARATOR.split(text):
         pairs = [pair for pair in map("".join, pairwise(word)) if not pair.isdigit()]
         rare_pairs = [pair for pair in pairs if pair not in _COMMON_PAIRS]
         rare_letter_count = sum(map(str.isalpha, rare_pairs))
@@ -63,11 +78,16 @@ def resembles_name(text: str) -> bool:
             return False
         pair_count += len(pairs)
         rare_count += len(rare_pairs)
+
     return rare_count < pair_count / 2
 
 
 def find_tokens(text: str) -> list[str]:
-    """Return the words that may be access tokens: they're random and don't resemble a name."""
+    """Return the words that may be access tokens: they're random and don't resemble a name.
+
+    >>> find_tokens("https://kvshopprdneu.test/notifications/q8Zt1VnR4kLw")
+    ['q8Zt1VnR4kLw']
+    """
     return [word for word in find_random_words(text) if not resembles_name(word)]
 
 

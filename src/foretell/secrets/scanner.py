@@ -1,6 +1,8 @@
-"""Find secrets inside a string.
+"""Find secrets inside a string, such as a config file or a script in a ConfigMap.
 
-YAML is searched field by field. Other text is searched with the patterns in the `notations` module.
+The results are spans: (start, end) offsets into the string, so that masking preserves the rest of
+its formatting. YAML is parsed and searched field by field, like any other document. Other text is
+searched with the patterns in `notations.py`.
 """
 
 import re
@@ -11,17 +13,24 @@ from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_LIMITS
 from foretell.secrets.names import SecretNames
 from foretell.secrets.notations import find_secrets_in_script, may_have_named_secret
-from foretell.secrets.readable import MIN_SECRET_LENGTH, is_common_value, is_ref_or_setting
+from foretell.secrets.readable import MIN_SECRET_LENGTH, is_common_value
+from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import Span
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
 from foretell.text.yaml import ParseError, parse_yaml
 
+# `kind: Secret` or `{"kind": "Secret"}`, but not `kind: SecretStore`.
 _SECRET_KIND = re.compile(
     r"""(?:^|[{,])[ \t-]*["']?kind["']?\s*:\s*["']?Secret["']?\s*(?:$|[,}#])""", re.MULTILINE
 )
+# The first line of a YAML block scalar: `|` or `&anchor >-`, but not `a | b`.
 _BLOCK_HEADER = re.compile(r"(?>[&!]\S*+ +)*+[|>].*\n")
+# `data:` or `{"stringData":`, but not `metadata:`.
 _DATA_KEY = re.compile(r"""(?:^|[{,])[ \t-]*["']?(?:data|stringData)["']?\s*:""", re.MULTILINE)
-_ASSIGNMENT_IN_COMMENT = re.compile(r"#[ \t]*+([\w.-]++)[:=][ \t]*+([^\s#]++)$", re.MULTILINE)
+# `# password: abc`, but not the prose `# password: see the wiki`.
+_ASSIGNMENT_IN_COMMENT = re.compile(
+    r"#[ \t]*+(?P<name>[\w.-]++)[:=][ \t]*+(?P<value>[^\s#]++)$", re.MULTILINE
+)
 
 
 def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
@@ -34,15 +43,18 @@ def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
     has_separator = "=" in text or ":" in text or " " in text or "</" in text
     if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_named_secret(text, names):
         return
+
+    # The YAML parser drops comments, so search them separately.
     for match in _ASSIGNMENT_IN_COMMENT.finditer(text):
-        if names.is_secret(match[1]) and not is_common_value(match[2].strip("\"'")):
-            yield match.span(2)
+        if names.is_secret(match["name"]) and not is_common_value(match["value"].strip("\"'")):
+            yield match.span("value")
+
     if ":" in text and (documents := _parse_with_offsets(text)):
         scanner = _YamlScanner(text, names)
         scanner.walk(documents)
         yield from scanner.spans
     elif "Secret" in text and _SECRET_KIND.search(text) and _DATA_KEY.search(text):
-        yield 0, len(text)  # the template of a Kubernetes Secret
+        yield 0, len(text)  # a Secret that doesn't parse, such as a template: mask all of it
     else:
         yield from find_secrets_in_script(text, names)
 
@@ -54,13 +66,18 @@ def _parse_with_offsets(text: str) -> list[Any]:
     except ParseError:
         return []
     if any(document.duplicate_keys for document in documents):
-        return []
+        return []  # a walk would miss the overwritten values
+
     values = [document.value for document in documents]
     return values if any(isinstance(value, dict | list) for value in values) else []
 
 
 class _YamlScanner(Walker):
-    """Records where secrets are in YAML source. Scalars are strings with `start` and `end`."""
+    """Records the spans of the secrets in YAML source.
+
+    The documents must come from `_parse_with_offsets`, in which each scalar value is a `str`
+    subclass with its `start` and `end` offsets in the source.
+    """
 
     def __init__(self, source: str, names: SecretNames) -> None:
         super().__init__(names)
@@ -68,24 +85,26 @@ class _YamlScanner(Walker):
         self.spans: list[Span] = []
 
     def visit_sensitive(self, value: Any, key: str) -> Any:
-        for _, item in [(key, value), *list_descendants(value)]:
-            if not isinstance(item, dict | list):
+        for _, node in [(key, value), *list_descendants(value)]:
+            if not isinstance(node, dict | list):
                 # Exclude the trailing newline of a YAML block scalar.
-                source = self._source[item.start : item.end].rstrip()
-                self.spans.append((item.start, item.start + len(source)))
+                source = self._source[node.start : node.end].rstrip()
+                self.spans.append((node.start, node.start + len(source)))
         return value
 
     visit_secret_by_name = visit_field_of_secret = visit_sensitive
 
     def visit_string(self, text: Any, key: str) -> Any:
-        if key in LAST_APPLIED_ANNOTATIONS:
+        """Scan a scalar recursively, because it may contain a script or more YAML."""
+        if key in LAST_APPLIED_ANNOTATIONS:  # it may be the copy of a Secret
             return self.visit_sensitive(text, key)
+
         source = self._source[text.start : text.end]
         header = _BLOCK_HEADER.match(source)
-        if "\\" in source and source.endswith('"') and not header:  # escapes shift the offsets
-            self._add_matches(
-                text, _find_secrets_by_name(str(text), self.names), (text.start, text.end)
-            )
+        has_escapes = "\\" in source and source.endswith('"') and not header
+        if has_escapes:  # offsets in the parsed text differ from those in the source
+            spans = _find_secrets_by_name(str(text), self.names)
+            self._locate_in_source(text, spans, region=(text.start, text.end))
         else:
             offset = text.start + (header.end() if header else 0)
             spans = _find_secrets_by_name(self._source[offset : text.end], self.names)
@@ -93,14 +112,14 @@ class _YamlScanner(Walker):
         return text
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
+        # `curl --token abc -H "Accept: x"` is valid YAML, with the token inside a key.
         for key in keys:
-            if " " in key or "=" in key:  # in a command, the text before `: ` becomes a key
-                self._add_matches(
-                    key, find_secrets_in_script(key, self.names), (0, len(self._source))
-                )
+            if " " in key or "=" in key:
+                spans = find_secrets_in_script(key, self.names)
+                self._locate_in_source(key, spans, region=(0, len(self._source)))
         return keys
 
-    def _add_matches(self, text: str, spans: Iterable[Span], region: Span) -> None:
+    def _locate_in_source(self, text: str, spans: Iterable[Span], region: Span) -> None:
         """Record where the secrets of a parsed string are in the YAML source.
 
         `spans` are offsets in the parsed `text`, so each secret is searched for again in `region`

@@ -8,36 +8,37 @@ A template can embed a value in any format, so parsing the Secret doesn't always
 The inputs are known, though. Each input that could be a credential is searched for in the decoded
 text of the Secrets, and is masked everywhere if it occurs there.
 
-The reverse helps with charts that keep their whole config file in a Secret. An ordinary setting
-from git, such as `receiver: team-billing`, doesn't become secret by being written to that file.
+Some charts keep their whole config file in a Secret, which would hide most edits to their values.
+So `is_public_setting` exempts ordinary settings from git, such as `receiver: team-billing`.
 """
 
 import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
+from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames
 from foretell.secrets.randomness import find_tokens, is_random
-from foretell.secrets.readable import (
-    is_common_value,
-    is_name,
-    is_public_identifier,
-    may_be_object_name,
-)
+from foretell.secrets.readable import is_common_value, is_name, may_be_object_name
 from foretell.secrets.search import find_substrings, list_encoded_forms
 from foretell.secrets.sensitivity import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 
 _MIN_CREDENTIAL_LENGTH: Final = 8
 _MAX_ENCODING_DEPTH: Final = 4
+# Splits `v1|abc,eu` into parts, but not `plum7-harbor`.
 _DELIMITERS: Final = re.compile(r"""[\s"'`,;:=/@?&|<>(){}\[\]]+""")
+# `Xk` and `pQ` in `Xk!pQ`, but no digits.
 _LETTERS: Final = re.compile(r"[A-Za-z]+")
+# In `a-b`, `a_b` or `a b`, but not in `a.b`.
 _SEPARATORS: Final = re.compile(r"[\s_-]+")
+# The host in `http://db-1:80/api`, but not the user in `http://me:pw@db`.
 _URL_HOST: Final = re.compile(r"(?<=://)[a-z\d.-]++(?=(?::\d++)?(?:/|\s|$))")
+# Keys whose values a reviewer must see even if they're part of a secret URL: `dbHost` or
+# `user_name`, but not `hostKey`.
 _CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|database|db|bucket)_?(?:name)?\Z")
-"""Keys such as `dbHost`, whose values a reviewer must see even if they're part of a secret URL."""
+# Keys that suggest a secret only if their value ends up in a Secret: `bindpw`, but not `receiver`.
 _SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
-"""Keys such as `bindpw`, which suggest a secret only if their value also ends up in a Secret."""
 
 
 class RenderInputs:
@@ -45,8 +46,8 @@ class RenderInputs:
 
     Args:
         documents: Helm values and Flux variables, nested in any way.
-        outside_git: The values that come from elsewhere, such as a server's inventory. None means
-            that any of them may.
+        outside_git: The values that don't come from git, such as those configured on a Foretell
+            server. None means that their origin is unknown, so no value counts as public.
     """
 
     def __init__(self, documents: Any = None, outside_git: Collection[str] | None = None) -> None:
@@ -100,10 +101,12 @@ class RenderInputs:
                 yield candidate
 
     def _is_connection_name(self, value: str) -> bool:
+        """Return whether an input is a plain name that is only used under keys such as `dbHost`."""
         return all(map(_CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
 
     def _list_candidates(self) -> set[str]:
         # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
+        """Return the inputs, and parts of inputs, that could be credentials."""
         unusual_keys = [key for key in self._keys if not may_be_object_name(key)]
         values = [value for value in self._keys_by_value if not self._is_connection_name(value)]
 
@@ -131,7 +134,7 @@ def may_be_credential(text: str) -> bool:
 
 
 def _list_possible_credentials(value: str) -> list[str]:
-    """Return the value and its words, as far as they could be credentials.
+    """Return the possible credentials among a value and its words.
 
     The words matter because `tpl` and `splitList` copy only parts of a value. A URL or a multiline
     text isn't a candidate as a whole, so that its harmless parts stay readable.
@@ -162,5 +165,5 @@ def _decode_layers(text: str, depth: int = 0) -> Iterator[str]:
 
 
 def _normalize(text: str) -> str:
-    """Undo `upper`, `lower` and `replace "-" ""`, and the line folding of `toYaml`."""
+    """Drop case and separators, which Helm's `upper`, `replace` and `toYaml` can change."""
     return _SEPARATORS.sub("", text.lower())

@@ -1,0 +1,49 @@
+"""Recognize values that aren't secret even under a key such as `password`.
+
+These are references to a secret (`password: ${DB_PASSWORD}`), settings (`id-token: write`), and
+values that are already masked. Each pattern must match the whole value. Keep them narrow: a
+password that matches one can leak.
+"""
+
+import re
+from typing import Final
+
+_PATH_WORD: Final = r"[a-z]+(?:[-_.][a-z]+)*\d?"
+_REFERENCE_FORMATS: Final = {
+    # `Enabled`, but not `enabled1`.
+    "switch": r"(?i:true|false|null|none|yes|no|on|off|enabled|disabled|required|optional)",
+    # `write` or `300`, but not the PIN `1234`.
+    "setting": r"read|write|seconds|minutes|hours|days|\d{1,3}",
+    # `arn:aws:ssm:eu-west-1:1:parameter/db`, but not `arn:aws`.
+    "ARN": r"arn:[\w-]+:[^\s\"']+",
+    # `projects/p/secrets/db`, but not `projects/p/db`.
+    "Google secret": r"projects/(?>[^\s\"']+?/(?:secrets|cryptoKeys)/)[^\s\"']+",
+    # `@Microsoft.KeyVault(SecretName=db)` or `secretref:db`, but not `secret:db`.
+    "Azure": r"/subscriptions/[^\s\"']+|@Microsoft\.KeyVault\([^\s()\"']+\)|secretref:[\w-]+",
+    # `https://kv1.vault.azure.net/secrets/db`, but not a URL on another host.
+    "Key Vault URL": r"https://[\w-]+\.vault\.azure\.net/[^\s\"']+",
+    # `op://ops/db` or `ref+vault://db#/key`, but not `op://me:pw@db`.
+    "1Password or vals": r"(?:op|ref\+\w+)://[\w./#+-]+",
+    # `/prod/db/password` or `secret/data/web`, but not `/hunter2` or `scott/tiger`.
+    "parameter store or Vault": rf"(?:secrets?|kv)?/{_PATH_WORD}(?:/{_PATH_WORD})+",
+    # `/etc/token`, but not `/aB3/xY`.
+    "file": r"/(?:var|run|etc|opt|usr|mnt|home|tmp)/[\w./-]+",
+    # `$$.Task.Token` (AWS Step Functions) or `$oidc.clientSecret` (Argo CD), but not `$ecret`.
+    "dotted variable": r"\$(?:\$|[a-z]+)?(?:\.[A-Za-z_]\w*)+",
+    # `$slack-token`, but not `$blue-horse`.
+    "Argo CD notifications": r"\$[a-z]+(?:-[a-z]+)*-(?:token|password|secret|key|username)",
+    # `${PASSWORD}` or `${env:PASSWORD}`, but not `${PASSWORD:changeme}`, whose default is secret.
+    "braced variable": r"\$\{(?:(?:env|file|ssm):)?[^{}:]*:?\}",
+    # `$(cat file)`, `$TOKEN` or `$1`, but not `$ecret`.
+    "shell expansion": r"\$\([^)]*\)|\$(?:[A-Z_]+|\d)",
+    # `${{ secrets.NPM }}` or `{{ .Values.password }}`, but not `{x}`.
+    "template": r"\$\{\{[^{}]*\}\}|\{\{.*\}\}",
+    # `***` or `(sensitive value)`, but not `***abc`.
+    "mask": r"\*+|\(sensitive value[^()]*\)",
+}
+_REFERENCE: Final = re.compile("|".join(_REFERENCE_FORMATS.values()))
+
+
+def is_ref_or_setting(text: str) -> bool:
+    """Return whether the text is empty, a reference (`${TOKEN}`), a setting (`true`) or a mask."""
+    return not text or _REFERENCE.fullmatch(text) is not None
