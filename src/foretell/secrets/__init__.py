@@ -1,13 +1,17 @@
-"""Decide what is secret, and mask it. Callers use `masking.Secrets`.
+"""Decide which values are secret, and mask them. The entry point is `masking.Secrets`.
 
-Start reading at `masking.py`. The other modules follow the sections of docs/reference/secrets.md:
+Start reading at `masking.py`. docs/reference/secrets.md describes the behavior for users.
 
-What is secret             `walker` applies the rules to a document, `scanner` to a string
-  1. It's marked sensitive `sensitivity`
-  2. Its name looks secret `names`, and `notations` for names in scripts and config files
-  3. It has a known format `credentials`
-Copies of a secret         `collector` and `search`
-Values inside a Secret     `tracing`
-What stays readable        `readable`, and `documents` to parse a secret into fields
-What looks random          `randomness`
+Finding secrets           `walker` in a document, `scanner` inside a string
+  marked as sensitive     `sensitivity`
+  by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
+  by format               `credentials`, `gitleaks_rules`
+  in Helm values          `tracing`, or `inputs` if the render failed
+Finding their copies      `collector` lists the secrets, `documents` parses them, `search` searches
+Keeping values readable   `readable`, `identifiers`, `references`, `privileges`, `randomness`
+Marking changed secrets   `change_notes`
+
+Every regular expression needs examples in tests/unit/secrets/test_pattern_examples.py. It must also
+run in linear time on hostile text, hence the length limits, possessive quantifiers (`++`, `*+`) and
+atomic groups (`(?>…)`). tests/unit/test_patterns.py checks that.
 """

@@ -1,4 +1,20 @@
-"""Replace secrets and their copies with masks, in documents and in messages."""
+"""Mask secrets in documents and messages.
+
+A secret often has *copies* in fields that don't look secret, such as a command line. So masking
+takes two passes: collect the secrets of all documents, then mask each document.
+
+>>> values = {"password": "plum7-harbor", "command": "connect plum7-harbor"}
+>>> secrets = Secrets()
+>>> secrets.collect(values)
+>>> secrets.mask_value(values)
+{'password': '(sensitive value)', 'command': 'connect ***'}
+
+Masking never modifies a document. `mask_value` returns the *same object* for each part without
+secrets, and both this module and its callers test for that with `is`.
+
+A *span* is the (start, end) offsets of a secret in a string. *Flags* mark the sensitive parts of a
+document, like Terraform's `after_sensitive`: for example, `{"auth": True}`.
+"""
 
 import re
 from collections import Counter
@@ -37,17 +53,26 @@ MASK: Final = "***"
 MASKED_VALUE: Final = "(sensitive value)"
 """Replaces a whole value."""
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
-"""Matches the mask of a whole value, including variants such as `(sensitive value, changed)`."""
+"""Matches `(sensitive value)` and variants such as `(sensitive value, changed)`, but not `***`."""
+
+# Helm prints numbers of this size or more with an exponent.
 _MIN_EXPONENT_NUMBER: Final = 1_000_000
+_MAX_FLOAT: Final = 1e308  # `float()` can overflow on a larger integer
+# `1234567` or `1.234567e+06`, but not `123456` or `0.1234567`.
 _LARGE_NUMBER: Final = re.compile(r"(?<![\d.])-?\d(?:(?:\.\d++)?e\+\d{1,3}+|\d{6,}+)", re.ASCII)
+# The `["eu"]` in the Terraform address `aws_vpc.main["eu"]`, but not `[0]`.
 _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
 
 class Secrets:
-    """The secrets of one target. Pass all documents to `collect` first, then mask them.
+    """The secrets of one target, such as a cluster or a Terraform workspace.
 
-    `values` are secrets that are known in advance, such as the value of `{env: NAME}` in the
-    inventory. `patterns` are regular expressions whose matches are masked too.
+    Pass all of its documents to `collect` before masking any of them.
+
+    Args:
+        names: The rules for which keys, such as `password`, indicate a secret.
+        values: Secrets that are known in advance, such as credentials from the environment.
+        patterns: Regular expressions whose matches are masked too.
     """
 
     def __init__(
@@ -63,19 +88,20 @@ class Secrets:
 
     def add_object_names(self, names: Iterable[Any]) -> None:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
-        self._collector.add_object_names(name for name in names if isinstance(name, str))
+        self._collector.object_names.update(name for name in names if isinstance(name, str))
 
     def set_inputs(self, values: Any, outside_git: Collection[str] | None = None) -> None:
-        """Register a renderer's inputs, to trace them into Secrets. Call it before `collect`.
+        """Register Helm values or Flux variables, to mask those that end up in a Secret.
 
-        `outside_git` has the values that don't come from git, or is None if that is unknown.
+        Call it before `collect`. `outside_git` has the values that don't come from git, or is None
+        if that is unknown.
         """
         self._collector.inputs = RenderInputs(values, outside_git)
 
     def collect(self, value: Any, flags: SensitiveFlags = None) -> None:
         """Remember the secrets in a document."""
         self._collector.walk(value, flags)
-        self._masker = None
+        self._masker = None  # its index and caches are now stale
 
     def list_values(self) -> frozenset[str]:
         """Return the values that are masked everywhere."""
@@ -87,21 +113,26 @@ class Secrets:
         return self._get_masker().walk(value, flags)
 
     def mask_manifest(self, value: Any, flags: SensitiveFlags = None) -> Any:
-        """Like `mask_value`, but keep copies readable where they say what runs or is allowed.
+        """Mask Kubernetes objects or Helm values, but keep images, RBAC and the like readable.
 
-        `value` is a Kubernetes object, Helm values, or a list of these. Tokens and passwords that
-        are recognized by their format are masked in those fields too.
+        Otherwise, an author could hide `cluster-admin` from the reviewer by also putting it in a
+        Secret. Credentials with a known format are masked even in those fields. If there are
+        `flags`, no field is exempt.
         """
         masked = self.mask_value(value, flags)
         if masked is value or flags:
             return masked
-        readable = {
-            path: mask_credentials(item) if isinstance(item, str) else item
-            for path in find_privileges(value, self._names)
-            if (item := get_at(value, path)) is not get_at(masked, path)
-        }
-        masked = replace_at(masked, readable)
-        return value if readable and masked == value else masked
+
+        restored = {}
+        for path in find_privileges(value, self._names):
+            original = get_at(value, path)
+            if original is not get_at(masked, path):
+                restored[path] = (
+                    mask_credentials(original) if isinstance(original, str) else original
+                )
+
+        masked = replace_at(masked, restored)
+        return value if restored and masked == value else masked
 
     def mask_text(self, text: str) -> str:
         """Return a message with `***` in place of known secrets, tokens and passwords in URLs.
@@ -113,7 +144,7 @@ class Secrets:
         return _mask_spans(text, [*spans, *find_credentials(text, self._names)])
 
     def mask_copies(self, value: Any) -> Any:
-        """Return a text or document with `***` in place of the known secrets, and nothing else."""
+        """Replace known secrets in a text or document with `***`. Don't mask by name or format."""
         match value:
             case str():
                 return _mask_spans(value, self._get_masker().find_copies(value))
@@ -161,18 +192,18 @@ class _Masker(Walker):
         if key in LAST_APPLIED_ANNOTATIONS and not _is_json_manifest(text):
             return MASKED_VALUE  # it may be the copy of a Secret
         masked = self._mask_string(text)
-        if (
-            masked is not text
-            and is_object_type_field(key, text)
-            and not self._has_recognizable_secret(text)
-        ):
+        if masked is text:
+            return text
+
+        # Policy rules select objects by `kind` or `type`, so a mere copy stays readable there.
+        if is_object_type_field(key, text) and not self._has_recognizable_secret(text):
             return text
         return masked
 
     def visit_number(self, number: Any) -> Any:
-        if self._is_secret_number(number) or (
-            self._patterns and self._matches_pattern(format_json_literal(number))
-        ):
+        if self._is_secret_number(number):
+            return MASKED_VALUE
+        if self._patterns and self._matches_pattern(format_json_literal(number)):
             return MASKED_VALUE
         return number
 
@@ -180,7 +211,7 @@ class _Masker(Walker):
         """Return whether a secret is this number, also as Helm prints it: `1.234567e+06`."""
         if type(number) is int and str(number) in self._collector.secrets:
             return True
-        is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < 1e308
+        is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < _MAX_FLOAT
         return is_large and abs(float(number)) in self._secret_numbers
 
     @cached_property
@@ -199,12 +230,14 @@ class _Masker(Walker):
         masked = self._mask_string(address)
         if masked is address or self._has_recognizable_secret(address):
             return masked
-        return "".join(
-            _mask_spans(part, self.find_spans(part))
-            if part.startswith('["')
-            else self.mask_title(part)
-            for part in _INSTANCE_KEY.split(address)
-        )
+
+        masked_parts = []
+        for part in _INSTANCE_KEY.split(address):
+            if part.startswith('["'):
+                masked_parts.append(_mask_spans(part, self.find_spans(part)))
+            else:
+                masked_parts.append(self.mask_title(part))
+        return "".join(masked_parts)
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         if (masked := self._keys_cache.get(keys)) is None:
@@ -239,7 +272,10 @@ class _Masker(Walker):
         return spans
 
     def find_copies(self, text: str) -> list[Span]:
-        """Return the spans of known secrets, and of base64 or gzipped blocks that contain one."""
+        """Return the spans of known secrets, and of base64 or gzipped blocks that contain one.
+
+        A gzipped block that can't be read in full (`decoded is None`) counts as secret.
+        """
         spans = self.find_known_secrets(text)
         # Without the space, a text that is one single block wouldn't be searched.
         for span, decoded in find_base64_blocks(f"{text} ", gunzip=True):
@@ -248,7 +284,7 @@ class _Masker(Walker):
         return spans
 
     def find_spans(self, text: str) -> list[Span]:
-        """Return the spans of all secrets in a string value. They may overlap."""
+        """Like `find_copies`, but also find secrets by name or format, as in `password=abc`."""
         spans = [*self._scan(text), *self.find_known_secrets(text)]
         for span, decoded in find_base64_blocks(text, gunzip=True):
             if decoded is None or self._scan(decoded) or self.find_known_secrets(decoded):
@@ -276,19 +312,28 @@ class _Masker(Walker):
         if (document := parse_json_container(text)) is not None:
             masked = self.walk(document)
             return text if masked is document else dumps(masked)
+
         if (encoded := decode_text(text)) is not None:
             masked = self._mask_string(encoded.text)
             if masked is not encoded.text:
                 return encoded.encode(masked) if _has_readable_parts(masked) else MASKED_VALUE
-        decompressed = gunzip_text(text)
+
+        decompressed = gunzip_text(text)  # "" if it isn't gzip, None if it can't be read in full
         if decompressed is None or (decompressed and self.find_spans(decompressed)):
             return MASKED_VALUE
-        if not (spans := self.find_spans(text)) or self._is_readable_object_name(text):
+
+        return self._mask_plain_text(text)
+
+    def _mask_plain_text(self, text: str) -> str:
+        spans = self.find_spans(text)
+        if not spans or self._is_readable_object_name(text):
             return text
+
         masked = _mask_spans(text, spans)
         # Don't show `*** #10`. If a Secret has `Winter2024 #10` without quotes, YAML drops `#10` as
         # a comment. Only `Winter2024` is collected, although `#10` is part of the password.
-        return MASKED_VALUE if YAML_COMMENT.sub("", masked).rstrip(" ") == MASK else masked
+        is_entirely_secret = YAML_COMMENT.sub("", masked).rstrip(" ") == MASK
+        return MASKED_VALUE if is_entirely_secret else masked
 
     def _is_readable_object_name(self, text: str) -> bool:
         """Return whether the text is an object's name that stays readable although it has a secret.
@@ -315,7 +360,8 @@ def mask_credentials(text: str) -> str:
 
 
 def _mask_spans(text: str, spans: Iterable[Span]) -> str:
-    readable_parts, position = [], 0
+    readable_parts = []
+    position = 0
     for start, end in merge_spans(spans):
         readable_parts.append(text[position:start])
         position = end

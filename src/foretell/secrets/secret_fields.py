@@ -1,0 +1,160 @@
+"""Decide which fields of an object are secret because of a name such as `password`.
+
+The name can be in four places:
+
+    token: abc                    the field's own key
+    credentials: {north: abc}     the key of a parent
+    {name: TOKEN, value: abc}     a sibling field
+    [--token, abc]                the preceding list item
+
+Fields that only describe or refer to a secret, such as `tlsSecret: web-tls`, stay readable.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from foretell.secrets.names import SecretNames, has_secret_word, is_non_secret_key, normalize_name
+from foretell.secrets.randomness import resembles_name
+from foretell.secrets.readable import is_name
+
+# Maps in a Terraform plan whose keys aren't field names. A module named `secrets` isn't secret.
+_MAPS_WITH_USER_CHOSEN_KEYS: Final = ("module_calls", "output_changes")
+_JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
+
+# The key of a variable's name: `name` or `ParameterKey`, but not `hostname`.
+_NAME_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?(?:name|key)?|variable|env|field|path")
+# The key of a variable's value: `value` or `header_value`, but not `valueFrom`.
+_VALUE_KEY: Final = re.compile(r"(?i)(?:parameter|header)?_?values?|value_string|default|val")
+# A variable with this `type` contains only the name of a secret.
+_SECRET_STORES: Final = ("PARAMETER_STORE", "SECRETS_MANAGER")
+# `--api-token`, but not `--token=abc` or `-p`.
+_OPTION: Final = re.compile(r"--?([A-Za-z][\w-]+)")
+
+# Secret only if the value looks like a token: `primary_key` (it may name a column), but not `key`.
+_AMBIGUOUS_KEY: Final = re.compile(r"(?i)(?:ssh|primary|secondary|deploy)[-_]?key")
+# Upper case, lower case and digits: `Zk7qP2vX9mW4tR8s`, but not a hash or UUID, which has one case.
+_TOKEN_ALPHABET: Final = re.compile(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+=~-]{16,}")
+
+# Next to one of its listed siblings, a key refers to a secret that is stored elsewhere.
+_SECRET_REF_SIBLINGS: Final = {
+    "key": ("name",),
+    "secretKey": ("remoteRef", "sourceRef"),
+    "secret": ("version", "versions", "items"),
+}
+# Normalized keys that name a Kubernetes Secret: `_tls_secret_`, but not `_client_secret_`.
+_SECRET_REF_KEY: Final = re.compile(
+    r"_secrets_\Z"
+    r"|_(?:tls|ssl|ssh|ca|cert|certificate|username|password|credentials?|auth)_secrets?_\Z"
+)
+# Normalized keys that select an entry of a Secret: `_password_secret_key_`, but not `_secret_key_`.
+_PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
+
+
+class SecretFieldFinder:
+    """Applies the rules for secret names to one object or list item at a time."""
+
+    def __init__(self, names: SecretNames) -> None:
+        self._names = names
+        # Many objects have the same keys, and usually none of them can be secret.
+        self._candidates_by_keys: dict[tuple[str, ...], list[str]] = {}
+
+    def find_keys(self, fields: Mapping[str, Any], parent_key: str) -> set[str]:
+        """Return the keys of the secret fields in an ordinary object."""
+        keys = tuple(fields)
+        candidates = self._candidates_by_keys.get(keys)
+        if candidates is None:
+            candidates = list(filter(self._may_be_secret, keys))
+            self._candidates_by_keys[keys] = candidates
+
+        if not candidates or parent_key in _MAPS_WITH_USER_CHOSEN_KEYS:
+            return set()
+        return {key for key in candidates if self._is_secret_field(key, fields)}
+
+    def find_keys_below_secret_name(self, fields: Mapping[str, Any], parent_key: str) -> set[str]:
+        """Return the keys of the secret fields in an object below a key such as `credentials`."""
+        is_json_schema = "value" not in fields and fields.get("type") in _JSON_SCHEMA_TYPES
+        if is_json_schema:
+            # A schema only describes a secret, but its default may be a real one.
+            return {"default"} if _looks_like_token(fields.get("default")) else set()
+        return {key for key in fields if self._inherits_secrecy(key, fields, parent_key)}
+
+    def is_secret_argument(self, previous: Any, argument: Any) -> bool:
+        """Return whether a list item is the value of an option such as `--token`."""
+        if not isinstance(previous, str) or not isinstance(argument, str):
+            return False
+        option = _OPTION.fullmatch(previous)
+        return bool(option and not argument.startswith("-") and self._names.is_secret(option[1]))
+
+    def _may_be_secret(self, key: str) -> bool:
+        """Prefilter by key alone. This must accept every key that `_is_secret_field` can accept."""
+        return bool(
+            has_secret_word(key)
+            or self._names.get_override(key)
+            or _VALUE_KEY.fullmatch(key)
+            or _AMBIGUOUS_KEY.fullmatch(key)
+        )
+
+    def _is_secret_field(self, key: str, fields: Mapping[str, Any]) -> bool:
+        if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
+            return True
+        if (override := self._names.get_override(key)) is not None:
+            return override
+        if has_secret_word(key):
+            return not _only_describes_secret(key, fields)
+        return _AMBIGUOUS_KEY.fullmatch(key) is not None and _looks_like_token(fields[key])
+
+    def _inherits_secrecy(self, key: str, fields: Mapping[str, Any], parent_key: str) -> bool:
+        """Return whether a field below a secret name is secret, which is the default there."""
+        if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
+            return True
+        if (override := self._names.get_override(key)) is not None:
+            return override
+        if not has_secret_word(key) and parent_key.lower().endswith("passwords"):
+            return True  # in `passwords: {user: …, database: …}`, the keys are accounts
+        return not _only_describes_secret(key, fields)
+
+    def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
+        """Return whether the object is a secret variable, such as `{name: TOKEN, value: …}`."""
+        if fields.get("type") in _SECRET_STORES:
+            return False
+        names = (fields[key] for key in fields if _NAME_KEY.fullmatch(key))
+        return any(
+            isinstance(name, str) and self._names.is_secret(name, is_variable=True)
+            for name in names
+        )
+
+
+def _only_describes_secret(key: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a field is a setting such as `token_ttl`, or holds just a secret's name."""
+    value = fields[key]
+    if is_non_secret_key(key):
+        return not _looks_like_token(value)
+    if key in ("secret_id", "tlsSecret") and resembles_name(str(value)):
+        return True  # these keys also allow abbreviated names, such as `kvshopprdneu`
+    if not _is_reference_key(key, fields):
+        return False
+
+    references = value if isinstance(value, list) else [value]
+    return all(reference is None or _is_name_or_path(reference) for reference in references)
+
+
+def _is_reference_key(key: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a field is expected to name a secret, as in `{secret: db, version: 2}`."""
+    if "/" in key and "secret" in key.lower():
+        return True  # an annotation such as `nginx.org/auth-secret`
+    if key.endswith("secret_id") or _SECRET_REF_KEY.search(normalize_name(key)):
+        return True
+    if _PASSWORD_REF_KEY.search(normalize_name(key)) and str(fields[key]).endswith("-password"):
+        return True  # `keyPasswordSecretKey: key-password`
+
+    siblings = ("secretName", *_SECRET_REF_SIBLINGS.get(key, ()))
+    return not fields.keys().isdisjoint(siblings)
+
+
+def _is_name_or_path(value: Any) -> bool:
+    return isinstance(value, str) and all(map(is_name, value.split("/")))
+
+
+def _looks_like_token(value: Any) -> bool:
+    return isinstance(value, str) and bool(_TOKEN_ALPHABET.fullmatch(value)) and not is_name(value)
