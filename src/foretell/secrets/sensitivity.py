@@ -144,8 +144,10 @@ def merge_flags_across_sides(
     If a value stops being sensitive, Terraform marks only the old value, so the new one would
     reveal it. The two results can differ, because list items may have moved.
     """
-    if old_flags == new_flags or True in (old_flags, new_flags):
-        return old_flags or new_flags, old_flags or new_flags
+    if True in (old_flags, new_flags):
+        return True, True
+    if old_flags == new_flags:
+        return old_flags, new_flags
 
     match old, new:
         case dict(), dict():

@@ -364,6 +364,12 @@ def test_marks_apply_when_a_list_becomes_an_object() -> None:
     assert TOKEN not in render_plan(update)
 
 
+def test_a_partly_sensitive_value_that_becomes_fully_sensitive_is_masked() -> None:
+    marks: Any = {"before_sensitive": {"v": {"a": True}}, "after_sensitive": {"v": True}}
+    update = change("x.a", "update", {"v": {"a": "x"}}, {"v": {"a": "x", "b": TOKEN}}, **marks)
+    assert TOKEN not in render_plan(update)
+
+
 def test_a_marked_host_hides_no_abbreviated_name() -> None:
     values = {"name": "kvshopprdneu", "url": "kvshopprdneu.vault.azure.net"}
     assert '"kvshopprdneu"' in render_plan(deletion("x.a", values, "url"))
