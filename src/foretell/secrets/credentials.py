@@ -17,7 +17,7 @@ from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import PatternSet, Span
 
 # Tokens that gitleaks doesn't detect, or only at one exact length. These patterns use RE2 syntax.
-# If a pattern has a capturing group, only the first group is masked.
+# If a pattern has unnamed capturing groups, only the first group is masked.
 _EXTRA_FORMATS: Final = {
     # A PEM private key, even if it's truncated, but not a public key.
     "private key": (
@@ -149,4 +149,6 @@ def _find_tokens(text: str) -> Iterator[Span]:
         # RE2 can't read lone surrogates. Each becomes one `?`, so the offsets stay valid.
         without_surrogates = text.encode(errors="replace").decode()
         for match in re2.finditer(pattern, without_surrogates):
-            yield match.span(1) if match.re.groups and match[1] else match.span()
+            # The named groups of gitleaks' `jwt-base64` only identify the token's header.
+            captures_secret = match.re.groups and match[1] and not match.re.groupindex
+            yield match.span(1) if captures_secret else match.span()

@@ -279,7 +279,7 @@ GITLEAKS_TOKENS = {
     "infracost-api-token": shortest("ico-" + chars(32)),
     "intra42-client-secret": shortest("s-s4t2ud-" + chars(64)),
     "jwt": shortest("ey" + chars(17) + ".ey" + chars(17) + "." + chars(10)),
-    "jwt-base64": shortest("ZXlK" + "MGVYQWlPaUp" + chars(40)),
+    "jwt-base64": shortest("ZXlK" + "aGJHY2lPaU" + chars(40), "ZXlK" + "MGVYQWlPaUp" + chars(40)),
     "linear-api-key": shortest("lin_api_" + chars(40)),
     "maxmind-license-key": shortest(chars(6) + "_" + chars(29) + "_mmk"),
     "microsoft-teams-webhook": shortest(
