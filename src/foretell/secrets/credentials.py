@@ -36,6 +36,8 @@ _EXTRA_FORMATS: Final = {
     "Google, Slack, SendGrid": (
         r"\b(?:ya29\.[\w-]{20,}|GOCSPX-[\w-]{20,}|xox[a-z]-[\w-]{10,}|SG\.[\w-]{16,}\.[\w-]{16,})"
     ),
+    # A whole short-lived key (gitleaks matches only its prefix), but not `bedrock-api-key-prod`.
+    "Amazon Bedrock": r"bedrock-api-key-YmVkcm9jay5hbWF6b25hd3MuY29t[\w+/=-]+",
     # `eyJ….PAYLOAD.SIGNATURE`, but not plain base64 of JSON, which has no dots.
     "JWT": r"\beyJ[\w-]{8,}\.[\w-]{4,}\.[\w-]*",
     # `https://hooks.slack.com/services/SECRET`, but not `https://discord.com/channels/1`.

@@ -191,6 +191,10 @@ EXTRA_TOKENS = {
         "xoxb-" + chars(10),
         "SG." + chars(16) + "." + chars(16),
     ),
+    "Amazon Bedrock": search(
+        ["bedrock-api-key-" + "YmVkcm9jay5hbWF6b25hd3MuY29t" + chars(42) + "=="],
+        ["bedrock-api-key-prod"],
+    ),
     "JWT": search([f"eyJ{chars(8)}.{chars(4)}.{chars(8)}"], ["eyJ" + chars(40)]),
     "Slack or Discord webhook": search(
         [
