@@ -17,7 +17,7 @@ from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, remove_targets
 from foretell.reasons import Reason
-from foretell.report.changes.change_groups import is_blocked
+from foretell.report.changes.target_status import is_blocked
 
 
 def remove_unproven_targets(

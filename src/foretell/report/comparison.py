@@ -16,7 +16,8 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import Summary, describe_changes, summarize
 from foretell.model.verdict import evaluate_findings
-from foretell.report.changes.change_groups import ChangeGroup, count_images, group_by_changes
+from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.counts import count_images
 from foretell.report.changes.destinations import Destinations
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.document import make_change_document

@@ -61,12 +61,8 @@ from foretell.model.summary import (
 )
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
-from foretell.report.changes.change_groups import (
-    ChangeGroup,
-    SharedChange,
-    count_images,
-    group_by_changes,
-)
+from foretell.report.changes.change_groups import ChangeGroup, SharedChange, group_by_changes
+from foretell.report.changes.counts import count_images
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline import Headline
 from foretell.text.diff.fields import FieldChange

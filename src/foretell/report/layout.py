@@ -19,7 +19,6 @@ from foretell.model.summary import TargetCategory, describe_changes
 from foretell.report.changes.applications import list_applications
 from foretell.report.changes.change_groups import (
     SharedChange,
-    describe_inputs,
     group_by_changes,
     list_shared_changes,
 )
@@ -32,6 +31,7 @@ from foretell.report.changes.sentences import (
     name_object,
     name_objects,
 )
+from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import (
     DEPLOYER_KINDS,
     changes_only_versions,

@@ -9,10 +9,8 @@ from rich.text import Text
 
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.report.changes.change_groups import (
-    ChangeGroup,
-    count_charts,
-)
+from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.counts import count_charts
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import DiffLine, format_diff_lines
 from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout

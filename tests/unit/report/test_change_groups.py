@@ -9,7 +9,8 @@ from foretell.model.impact import assess_change
 from foretell.model.plan import ResultId
 from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetState, aggregate_targets
-from foretell.report.changes.change_groups import ChangeGroup, describe_groups, group_by_changes
+from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.table import format_table_row
 from foretell.report.sections.rows import GROUP_COLUMNS
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target

@@ -9,7 +9,8 @@ from foretell.model.impact import is_metadata
 from foretell.model.plan import ResultId
 from foretell.model.result import Impact, ResourceChange
 from foretell.model.rollup import ResultState, aggregate_targets
-from foretell.report.changes.change_groups import ChangeGroup, count_images, group_by_changes
+from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.counts import count_images
 from foretell.report.diffs.diff_groups import group_diffs
 from foretell.secrets.masking import Secrets
 from foretell.text.yaml import dump

@@ -33,7 +33,7 @@ from foretell.planning.fallback.draft import (
     lacks_only_deployers,
 )
 from foretell.reasons import Reason
-from foretell.report.changes.change_groups import is_blocked
+from foretell.report.changes.target_status import is_blocked
 from foretell.report.sections.diagnostics import list_open_diagnostics
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any

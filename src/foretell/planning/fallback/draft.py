@@ -17,7 +17,7 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import PlanReport
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
-from foretell.report.changes.change_groups import is_blocked
+from foretell.report.changes.target_status import is_blocked
 
 
 @dataclass(slots=True)

@@ -50,7 +50,7 @@ from foretell.planning.fallback.standalone import UsesByFile, plan_standalone
 from foretell.planning.fallback.unread import explain_unread, suggest_entries
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets, list_uses
-from foretell.report.changes.change_groups import fails_on_assumption, is_blocked
+from foretell.report.changes.target_status import fails_on_assumption, is_blocked
 from foretell.report.changes.updates import DEPLOYER_KINDS
 from foretell.text.globs import matches_any
 

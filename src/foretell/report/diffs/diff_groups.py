@@ -17,12 +17,8 @@ from foretell.model.impact import (
 )
 from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
-from foretell.report.changes.change_groups import (
-    ChangeGroup,
-    SharedChange,
-    is_blocked,
-    list_shared_changes,
-)
+from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
+from foretell.report.changes.target_status import is_blocked
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.hunks import sort_hunks
 from foretell.report.diffs.versions import (

@@ -1,7 +1,7 @@
 """Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
 from foretell.model.commit import CommitReport
-from foretell.report.changes.change_groups import count_charts
+from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.html.group_view import ObjectView, list_objects
 from foretell.report.html.plan_view import GroupRow, Query, TargetsView

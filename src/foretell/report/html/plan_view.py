@@ -25,10 +25,10 @@ from foretell.report.changes.change_groups import (
     UNDEPLOYED,
     ChangeGroup,
     group_by_changes,
-    is_blocked,
     list_shared_changes,
 )
 from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.target_status import is_blocked
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.alerts import list_alerts, list_preexisting_facts

@@ -22,7 +22,8 @@ from foretell.model.summary import (
     format_summary_line,
     format_target_name,
 )
-from foretell.report.changes.change_groups import MANY_TARGETS, count_charts, group_by_changes
+from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
+from foretell.report.changes.counts import count_charts
 from foretell.report.changes.destinations import Destinations
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs

@@ -7,7 +7,8 @@ from typing import TypeVar
 
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
-from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup, describe_groups
+from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup
+from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.truncation import join_lines_within_limit

@@ -26,11 +26,6 @@ from foretell.model.verdict import VerdictStatus
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
 from foretell.report.changes.applications import ApplicationChange
-from foretell.report.changes.change_groups import (
-    fails_on_assumption,
-    has_render_finding,
-    is_unknown,
-)
 from foretell.report.changes.destinations import (
     Destinations,
     format_code,
@@ -40,6 +35,11 @@ from foretell.report.changes.destinations import (
     quote_name,
 )
 from foretell.report.changes.sentences import format_update, is_named_by, name_field
+from foretell.report.changes.target_status import (
+    fails_on_assumption,
+    has_render_finding,
+    is_unknown,
+)
 from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
 from foretell.report.sections.alerts import loses_data
 from foretell.report.sections.diagnostics import name_cause

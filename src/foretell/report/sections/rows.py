@@ -33,15 +33,9 @@ from foretell.model.summary import (
     format_target_name,
 )
 from foretell.model.verdict import Denial, VerdictStatus
-from foretell.report.changes.change_groups import (
-    ChangeGroup,
-    count_artifacts,
-    count_images,
-    describe_inputs,
-    is_partly_unknown,
-    list_possible_images,
-    list_shared_changes,
-)
+from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
+from foretell.report.changes.counts import count_artifacts, count_images, list_possible_images
+from foretell.report.changes.target_status import describe_inputs, is_partly_unknown
 from foretell.report.sections.findings import (
     is_breaking,
     is_failing,

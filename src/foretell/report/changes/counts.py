@@ -1,0 +1,85 @@
+"""Count a plan's targets (clusters, applications or stacks) by status and by new version.
+
+A `ChangeGroup` holds the targets that have the same changes.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
+
+from foretell.model.commit import ChangedFile
+from foretell.model.impact import list_new_images
+from foretell.model.result import UNRENDERED, VALUES, ResourceChange
+from foretell.model.summary import (
+    TargetCategory,
+    describe_unsettled,
+)
+from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
+from foretell.report.changes.charts import list_new_artifacts, list_new_charts
+from foretell.text.wording import pluralize
+
+
+def describe_groups(groups: Sequence[ChangeGroup]) -> str:
+    """Count the targets: `Of 197 targets, 181 change, 16 don't change`."""
+    counts = Counter[TargetCategory]()
+    for group in groups:
+        counts[group.category] += len(group.targets)
+
+    wait_state = describe_unsettled(group.targets[0] for group in groups)
+    parts = (
+        (counts[TargetCategory.CHANGED], "changes", "change"),
+        (counts[TargetCategory.UNCHANGED], "doesn't change", "don't change"),
+        (counts[TargetCategory.ERRORED], "has an error", "have errors"),
+        (counts[TargetCategory.UNKNOWN], "is unknown", "are unknown"),
+        (counts[TargetCategory.UNSUPPORTED], "isn't supported", "aren't supported"),
+        (counts[TargetCategory.COMPUTING], f"is {wait_state}", f"are {wait_state}"),
+    )
+    phrases = [pluralize(count, singular, plural) for count, singular, plural in parts if count]
+    return f"Of {counts.total()} targets, {', '.join(phrases)}"
+
+
+def count_images(groups: Sequence[ChangeGroup]) -> Counter[str]:
+    """Count the targets that get each new image, such as `prometheus v3.8.0 → v3.14.0`."""
+
+    def list_images(change: ResourceChange) -> Iterable[str]:
+        is_input = change.result_kind in (UNRENDERED, VALUES)
+        return () if is_input else list_new_images(change)
+
+    return _count_targets(groups, list_images)
+
+
+def list_possible_images(groups: Sequence[ChangeGroup]) -> list[str]:
+    """Return the new images in changed inputs that weren't rendered. Targets may not get them."""
+    changes = (entry.change for entry in list_shared_changes(groups))
+    inputs = (change for change in changes if change.result_kind == UNRENDERED)
+    return list(dict.fromkeys(image for change in inputs for image in list_new_images(change)))
+
+
+def count_charts(groups: Sequence[ChangeGroup], files: Iterable[ChangedFile] = ()) -> Counter[str]:
+    """Count the targets that get each new version of a chart, such as `redis 19.6.4 → 20.0.1`."""
+    # A dependency in a Chart.yaml or kustomization counts for each target that reads the file.
+    targets_by_chart = defaultdict[str, set[str]](set)
+    for file in files:
+        for chart in file.charts:
+            targets_by_chart[chart].update(file.targets)
+
+    counts = Counter({chart: len(targets_by_chart[chart]) for chart in sorted(targets_by_chart)})
+    return _count_targets(groups, list_new_charts) + counts
+
+
+def count_artifacts(groups: Sequence[ChangeGroup]) -> Counter[str]:
+    """Count the targets that get each new version of an OCI artifact."""
+    return _count_targets(groups, list_new_artifacts)
+
+
+def _count_targets(
+    groups: Sequence[ChangeGroup], describe: Callable[[ResourceChange], Iterable[str]]
+) -> Counter[str]:
+    """Count the targets for each text that `describe` returns for one of their changes."""
+    texts = {entry: list(describe(entry.change)) for entry in list_shared_changes(groups)}
+    counts = Counter[str]()
+    for group in groups:
+        # A text counts once per target, even if several of its objects have it.
+        counts.update(
+            {text: len(group.targets) for entry in group.changes for text in texts[entry]}
+        )
+    return counts

@@ -1,0 +1,57 @@
+"""Check whether a target is blocked, or its result is unknown.
+
+A target is one cluster, application or Terraform stack in a plan. Its `TargetRollup` combines all
+of its results, findings and policy verdicts.
+"""
+
+from foretell.model import diagnostic
+from foretell.model.finding import Check
+from foretell.model.result import UNRENDERED, Status
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import TargetCategory, classify_target
+from foretell.reasons import Reason
+from foretell.text.wording import join_names
+
+
+def is_blocked(rollup: TargetRollup) -> bool:
+    """Return whether a rule blocks the target."""
+    return any(verdict.blocks for verdict in rollup.verdicts)
+
+
+def is_unknown(rollup: TargetRollup) -> bool:
+    """Return whether a target's result is unknown, in whole or in part."""
+    return classify_target(rollup) is TargetCategory.UNKNOWN or is_partly_unknown(rollup)
+
+
+def is_partly_unknown(rollup: TargetRollup) -> bool:
+    """Return whether a target has known changes, and sources that couldn't be rendered."""
+    has_render_problems = any(
+        result.kind == UNRENDERED and result.has_changes is None for result in rollup.results
+    )
+    is_changed = classify_target(rollup) is TargetCategory.CHANGED
+    return is_changed and (has_render_problems or diagnostic.is_unknown(rollup.diagnostics))
+
+
+def fails_on_assumption(rollup: TargetRollup) -> bool:
+    """Return whether the commit breaks a render whose settings Foretell had to guess.
+
+    The source may not be deployed that way, so the target is completed instead of errored.
+    """
+    has_new_error = any(problem.reason is Reason.NEW_ERROR for problem in rollup.diagnostics)
+    return has_new_error and rollup.status is Status.COMPLETED
+
+
+def has_render_finding(rollup: TargetRollup) -> bool:
+    """Return whether the target's render errors are already reported as a finding."""
+    return any(finding.check == Check.RENDER_ERROR for finding in rollup.findings)
+
+
+def describe_inputs(rollup: TargetRollup) -> str:
+    """Name the changed files of a target with an unknown result: `changed: values.yaml`.
+
+    Returns "" if the result is known, or no changed files are recorded.
+    """
+    if classify_target(rollup) is not TargetCategory.UNKNOWN:
+        return ""
+    paths = rollup.changed_files
+    return f"changed: {join_names(sorted(paths), limit=1)}" if paths else ""
