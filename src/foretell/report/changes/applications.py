@@ -1,14 +1,20 @@
-"""Sort the changes of a report by the application or the stack that they belong to."""
+"""Regroup a report's changes by application or Terraform stack, for the headline.
+
+A `ChangeGroup` holds targets (planned clusters, applications or stacks) with equal changes. A
+headline such as "web 1.0 → 1.1 on dev and prod" needs the opposite view: one application, with its
+changes on all targets.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile
 from foretell.model.result import Effect, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
-from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.change_groups import ChangeGroup, SharedChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.updates import (
     Update,
@@ -17,102 +23,150 @@ from foretell.report.changes.updates import (
     list_image_updates,
 )
 
-_STANDS_FOR_APPLICATION = frozenset(
+_MAIN_OBJECT_KINDS = frozenset(
     {"Application", "ApplicationSet", "HelmRelease", "Kustomization"}
     | {"Deployment", "StatefulSet", "DaemonSet", "Rollout"}
 )
-"""An application comes and goes with an object of such a kind that has its name."""
+"""Adding or deleting an object of such a kind adds or removes the application of the same name."""
+
+
+def list_applications(
+    groups: Sequence[ChangeGroup], destinations: Destinations, files: Sequence[ChangedFile] = ()
+) -> list["ApplicationChange"]:
+    """Return the applications that change, those with the most dangerous change first."""
+    applications: dict[str, ApplicationChange] = {}
+    chart_files = [file for file in files if file.charts]
+
+    def register_target(name: str, rollup: TargetRollup) -> ApplicationChange:
+        application = applications.setdefault(name, ApplicationChange(name))
+        # Targets are visited one at a time, so only the last one can be a duplicate.
+        if not application.targets or application.targets[-1] is not rollup:
+            application.targets.append(rollup)
+            application.dependencies += list_dependency_updates(rollup, chart_files)
+        return application
+
+    for group in groups:
+        if group.category is not TargetCategory.CHANGED:
+            continue
+
+        entries = _make_entries(group)
+        for rollup in group.targets:
+            if not entries:  # it changes, but has no diff
+                register_target(destinations.name_application(rollup), rollup)
+            for shared, entry in entries.items():
+                name = destinations.name_application(rollup, entry.change)
+                application = register_target(name, rollup)
+                application.entries.setdefault(shared, entry)
+    return list(applications.values())
+
+
+class _Entry(NamedTuple):
+    """A change is significant unless it only causes others, as a HelmRelease's new values do."""
+
+    change: ResourceChange
+    is_significant: bool
 
 
 @dataclass(eq=False)
 class ApplicationChange:
-    """What changes in one application, in all destinations.
+    """The changes of one application on all targets.
 
-    `changes` has each distinct change once. `significant_changes` lacks those that only cause
-    others.
+    Only `list_applications` may modify it, because `charts` and `images` are cached.
+
+    Attributes:
+        entries: Each distinct change once. The first group with a change sets its significance.
+        dependencies: The new chart versions in the targets' Chart.yaml or kustomization files.
     """
 
     name: str
     targets: list[TargetRollup] = field(default_factory=list)
-    changes: list[ResourceChange] = field(default_factory=list)
-    significant_changes: list[ResourceChange] = field(default_factory=list)
+    entries: dict[SharedChange, _Entry] = field(default_factory=dict)
     dependencies: list[Update] = field(default_factory=list)
+
+    @property
+    def changes(self) -> list[ResourceChange]:
+        return [entry.change for entry in self.entries.values()]
+
+    @property
+    def significant_changes(self) -> list[ResourceChange]:
+        return [entry.change for entry in self.entries.values() if entry.is_significant]
 
     @cached_property
     def charts(self) -> list[Update]:
-        """Its charts that get another version. Prefer the name in a label to that in a deployer."""
-        significant = set(map(id, self.significant_changes))
-        changes = sorted(self.changes, key=lambda change: id(change) not in significant)
-        labeled = (update for change in changes for update in list_chart_updates(change))
-        by_version: dict[tuple[str, str], Update] = {}
-        for update in (*self.dependencies, *labeled):
-            by_version.setdefault((update.old.lstrip("v"), update.new.lstrip("v")), update)
-        return list(by_version.values())
+        """The chart updates, one for each pair of old and new version."""
+        # The first name wins. Significant changes go first, to prefer the chart's name in a
+        # `helm.sh/chart` label to the name of the HelmRelease or Application.
+        updates = list(self.dependencies)
+        for entry in sorted(self.entries.values(), key=lambda entry: not entry.is_significant):
+            updates += list_chart_updates(entry.change)
+
+        by_versions: dict[tuple[str, str], Update] = {}
+        for update in updates:
+            by_versions.setdefault((update.old.lstrip("v"), update.new.lstrip("v")), update)
+        return list(by_versions.values())
 
     @cached_property
     def images(self) -> list[Update]:
-        """Its images that get another version."""
-        return list(dict.fromkeys(x for change in self.changes for x in list_image_updates(change)))
+        """The distinct image updates."""
+        updates = (update for change in self.changes for update in list_image_updates(change))
+        return list(dict.fromkeys(updates))
 
     def list_targets_with(self, update: Update) -> list[TargetRollup]:
-        """Return the targets that get one of its `charts` or `images`."""
-        found, is_chart = [], update in self.charts
-        for rollup in self.targets:
-            updates = (
-                own
-                for change in rollup.resources
-                for own in (*list_chart_updates(change), *list_image_updates(change))
-            )
-            # A deployer and a label can have different names for the same chart.
-            namesakes = (x for x in updates if x.name == update.name or is_chart)
-            if any(own.new.lstrip("v") == update.new.lstrip("v") for own in namesakes):
-                found.append(rollup)
-        # The objects needn't show the version of a dependency.
-        return found or self.targets
+        """Return the targets that get `update`, which is one of `charts` or `images`."""
+        # A HelmRelease and a label can have different names for the same chart.
+        is_chart = update in self.charts
+        targets = [
+            rollup for rollup in self.targets if _gets_update(rollup, update, ignore_name=is_chart)
+        ]
+        # The version of a dependency may not appear in any object.
+        return targets or self.targets
 
     @property
     def is_added(self) -> bool:
-        """Whether it's new in all destinations where it changes."""
-        return self._comes_or_goes("new", Effect.CREATED)
+        """Whether the application is new on all targets where it changes."""
+        return self._has_overall_effect(Effect.CREATED, target_change="new")
 
     @property
     def is_removed(self) -> bool:
-        """Whether it's deleted in all destinations where it changes."""
-        return self._comes_or_goes("removed", Effect.DELETED)
+        """Whether the application is deleted on all targets where it changes."""
+        return self._has_overall_effect(Effect.DELETED, target_change="removed")
 
-    def _comes_or_goes(self, target_change: str, effect: Effect) -> bool:
+    def _has_overall_effect(self, effect: Effect, *, target_change: str) -> bool:
+        """Return whether `effect` applies to the whole application, and not just to some objects.
+
+        Args:
+            target_change: The `TargetState.change` of a target that has this effect as a whole.
+        """
         objects = [change for change in self.changes if change.is_object]
-        effects = {change.effect for change in objects}
-        # Helm keeps the CRDs of a release that is removed.
-        if effect not in effects or not effects <= {effect, Effect.KEPT, Effect.NONE}:
+        # Kept objects don't count, because Helm keeps the CRDs of a release that is removed.
+        effects = {change.effect for change in objects} - {Effect.KEPT, Effect.NONE}
+        if effects != {effect}:
             return False
-        return all(rollup.target.change == target_change for rollup in self.targets) or any(
-            change.kind in _STANDS_FOR_APPLICATION and change.name == self.name
+
+        if all(rollup.target.change == target_change for rollup in self.targets):
+            return True
+        return any(
+            change.kind in _MAIN_OBJECT_KINDS and change.name == self.name
             for change in objects
             if change.effect is effect
         )
 
 
-def list_applications(
-    groups: Sequence[ChangeGroup], destinations: Destinations, files: Sequence[ChangedFile] = ()
-) -> list[ApplicationChange]:
-    """Return the applications that change, those with the most dangerous change first."""
-    applications: dict[str, ApplicationChange] = {}
-    seen = set[tuple[str, int]]()
-    files = [file for file in files if file.charts]
-    for group in (group for group in groups if group.category is TargetCategory.CHANGED):
-        significant = set(map(id, group.significant_changes))
-        objects = [entry.change for entry in group.changes if entry.change.is_object]
-        changes: Sequence[ResourceChange | None] = objects or group.significant_changes or [None]
-        for rollup in group.targets:
-            for change in changes:
-                name = destinations.name_application(rollup, change)
-                application = applications.setdefault(name, ApplicationChange(name))
-                if not application.targets or application.targets[-1] is not rollup:
-                    application.targets.append(rollup)
-                    application.dependencies += list_dependency_updates(rollup, files)
-                if change and (name, id(change)) not in seen:
-                    seen.add((name, id(change)))
-                    application.changes.append(change)
-                    application.significant_changes += [change] if id(change) in significant else []
-    return list(applications.values())
+def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:
+    """Return the group's changed objects, or else its other diffs, such as Helm values."""
+    significant = set(group.significant_shared_changes)
+    objects = [shared for shared in group.changes if shared.change.is_object]
+    return {
+        shared: _Entry(shared.change, is_significant=shared in significant)
+        for shared in objects or group.significant_shared_changes
+    }
+
+
+def _gets_update(rollup: TargetRollup, update: Update, *, ignore_name: bool) -> bool:
+    """Return whether an object of the target moves to the update's new version."""
+    for change in rollup.resources:
+        for candidate in (*list_chart_updates(change), *list_image_updates(change)):
+            name_matches = ignore_name or candidate.name == update.name
+            if name_matches and candidate.new.lstrip("v") == update.new.lstrip("v"):
+                return True
+    return False
