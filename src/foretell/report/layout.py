@@ -16,13 +16,15 @@ from foretell.model.impact import is_destructive, is_metadata
 from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import TargetCategory, describe_changes
+from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import list_applications
 from foretell.report.changes.change_groups import (
     SharedChange,
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.changes.destinations import Destinations, Scopes, is_stack, quote_name
+from foretell.report.changes.destinations import Destinations, Scopes
+from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.sentences import (
     Predicate,
     format_sentence,

@@ -23,7 +23,7 @@ from foretell.model.result import (
     ResourceChange,
 )
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.changes.destinations import format_code, quote_change, quote_name
+from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.updates import Update, list_image_updates, list_other_fields
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
 from foretell.text.wording import format_count, join_with_and

@@ -14,7 +14,8 @@ from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scal
 from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
-from foretell.report.changes.destinations import Destinations, format_code
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import join_objects, name_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.diagnostics import explain_diagnostic, list_open_diagnostics

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 
 from foretell.model.revision import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
-from foretell.report.changes.destinations import Destinations, quote_name
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.quoting import quote_name
 from foretell.text.wording import format_count, join_with_and
 
 _MAX_BASELINES = 4

@@ -25,15 +25,10 @@ from foretell.model.summary import Summary, TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.reasons import Reason
+from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
-from foretell.report.changes.destinations import (
-    Destinations,
-    format_code,
-    is_stack,
-    join_applications,
-    quote_change,
-    quote_name,
-)
+from foretell.report.changes.destinations import Destinations, join_applications
+from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.sentences import format_update, is_named_by, name_field
 from foretell.report.changes.target_status import (
     fails_on_assumption,

@@ -1,0 +1,187 @@
+"""Guess which application a target or a changed object belongs to.
+
+A target is one planned cluster, application or Terraform stack, and its name is usually the answer.
+But a *collection*, which has a generic name such as `apps` or `infra`, can hold many applications.
+Its objects are then named after their Helm release, directory, workload or namespace:
+
+    target `apps`, object in apps/orders/prod/config.yaml    ->  orders
+
+The name is only a label. No verdict depends on it (ADR 47).
+"""
+
+import posixpath
+from collections.abc import Sequence, Set
+
+from foretell.model.names import is_collection
+from foretell.model.result import ResourceChange
+from foretell.model.rollup import TargetRollup
+
+_WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")
+_APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
+_RELEASE_KINDS = ("HelmRelease", "Release", "Application")
+
+
+class ApplicationNamer:
+    """Names the applications of one report.
+
+    Args:
+        default_deployment: The name for targets that have no deployment name of their own.
+        destination_names: All clusters and environments. A directory with such a name isn't an
+            application.
+    """
+
+    def __init__(
+        self, targets: Sequence[TargetRollup], default_deployment: str, destination_names: Set[str]
+    ) -> None:
+        self._default_deployment = default_deployment
+        self._destination_names = destination_names
+        self._cluster_names = {
+            rollup.target.resource_name for rollup in targets if not is_application(rollup)
+        }
+        self._workloads_by_target: dict[str, dict[str, list[str]]] = {}
+
+    def name_target(self, rollup: TargetRollup) -> str:
+        """Return the name of a target's application or stack, which may be a collection."""
+        resource_name = rollup.target.resource_name
+        if is_application(rollup):
+            return resource_name.rpartition("/")[2]  # `cluster/application`
+        if rollup.names:
+            return rollup.names.application
+        return rollup.deployment or self._default_deployment or resource_name
+
+    def name_change(self, rollup: TargetRollup, change: ResourceChange) -> str:
+        """Return the application that one of a target's changes belongs to."""
+        target_name = self.name_target(rollup)
+        if not change.is_object or is_stack(rollup):
+            return target_name
+        if rollup.names and rollup.names.is_declared and not is_application(rollup):
+            return target_name  # the user chose it in the inventory
+
+        guess = self._guess_from_object(rollup, change, target_name)
+        return target_name if self._is_alias(guess, target_name.lower()) else guess
+
+    def name_changed_applications(self, rollup: TargetRollup) -> list[str]:
+        """Return the applications that change on a target, possibly with duplicates."""
+        if rollup.resources:
+            return [self.name_change(rollup, change) for change in rollup.resources]
+
+        target_name = self.name_target(rollup)
+        if not is_collection(target_name):
+            return [target_name]
+
+        # Without changed objects, as in an unknown result, only the changed files are left.
+        names = []
+        for path in _list_changed_directories(rollup):
+            if candidates := self._list_candidates_in_path(path):
+                names.append(candidates[0])
+        return names or [target_name]
+
+    def _is_alias(self, name: str, application: str) -> bool:
+        """Return whether `name` is `application`, with or without a cluster as prefix or suffix.
+
+        An Argo CD Application is often named after its cluster too, as in `dev-1-payment`.
+        """
+        if name == application:
+            return True
+        cluster = name.removesuffix(f"-{application}").removeprefix(f"{application}-")
+        return cluster != name and cluster in self._cluster_names
+
+    def _guess_from_object(
+        self, rollup: TargetRollup, change: ResourceChange, target_name: str
+    ) -> str:
+        """Name an object after the application or release that deploys it, or else its location."""
+        if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
+            return change.name
+
+        is_single_application = is_application(rollup) and not is_collection(target_name)
+        # An application that is named after its namespace often has several releases.
+        if is_single_application and target_name != change.namespace:
+            return target_name
+
+        release = _find_release(change)
+        if release is not None:
+            return release
+
+        if is_single_application or _is_helm_chart(rollup):
+            return target_name
+        return self._guess_from_location(rollup, change, target_name)
+
+    def _guess_from_location(
+        self, rollup: TargetRollup, change: ResourceChange, target_name: str
+    ) -> str:
+        """Name an object after its directory or, in a collection, its workload or namespace."""
+        if target_name in change.file.split("/") and not is_collection(target_name):
+            return target_name
+        if directory := self._find_directory(rollup, change):
+            return directory
+        if not is_collection(target_name):
+            return target_name
+
+        namespace = change.name if change.kind == "Namespace" else change.namespace
+        name = self._find_only_workload(rollup, namespace) or namespace
+        return name if name and not is_collection(name) else target_name
+
+    def _find_directory(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
+        """Return the directory that an object is named after, or else the one that contains it."""
+        if change.file:
+            candidates = self._list_candidates_in_path(posixpath.dirname(change.file))
+            fallback = candidates[0] if candidates else None
+        else:
+            # A deleted object has no file, so try the directories of all changed files.
+            paths = _list_changed_directories(rollup)
+            candidates = [name for path in paths for name in self._list_candidates_in_path(path)]
+            fallback = None
+        return next((name for name in candidates if change.name.startswith(name)), fallback)
+
+    def _list_candidates_in_path(self, path: str) -> list[str]:
+        """Return the directories in a path that could name an application, innermost first."""
+        return [
+            name
+            for name in reversed(path.split("/"))
+            if name not in self._destination_names and not is_collection(name)
+        ]
+
+    def _find_only_workload(self, rollup: TargetRollup, namespace: str) -> str | None:
+        """Return the name of the changed workload in a namespace, if there is exactly one."""
+        if rollup.target.id not in self._workloads_by_target:
+            self._workloads_by_target[rollup.target.id] = _group_workloads_by_namespace(rollup)
+        names = self._workloads_by_target[rollup.target.id].get(namespace, [])
+        return names[0] if len(names) == 1 else None
+
+
+def is_stack(rollup: TargetRollup) -> bool:
+    """Return whether Terraform plans the target."""
+    types = [agent.invocation.agent.type for agent in rollup.agents]
+    return bool(types) and all(name.startswith("terra") for name in types)
+
+
+def is_application(rollup: TargetRollup) -> bool:
+    """Return whether the target is one Flux or Argo CD application within a cluster."""
+    return bool(rollup.target.parent_id or rollup.target.cluster)
+
+
+def _is_helm_chart(rollup: TargetRollup) -> bool:
+    return any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
+
+
+def _find_release(change: ResourceChange) -> str | None:
+    """Return the name of the release that the object is, or is deployed by."""
+    if change.kind in _RELEASE_KINDS:
+        return change.name
+    kind, _, namespaced_name = change.deployer.partition("/")  # `HelmRelease/shop/web`
+    return namespaced_name.rpartition("/")[2] if kind in _RELEASE_KINDS else None
+
+
+def _group_workloads_by_namespace(rollup: TargetRollup) -> dict[str, list[str]]:
+    names: dict[str, list[str]] = {}
+    for change in rollup.resources:
+        if change.kind in _WORKLOAD_KINDS:
+            names.setdefault(change.namespace, []).append(change.name)
+    return names
+
+
+def _list_changed_directories(rollup: TargetRollup) -> list[str]:
+    files = (
+        file for agent in rollup.agents for file in agent.invocation.evidence.changed_files or ()
+    )
+    return list(dict.fromkeys(posixpath.dirname(file).lstrip("/") for file in files))

@@ -1,0 +1,54 @@
+"""Quote the names and versions that the author of a pull request controls.
+
+Reports put them into sentences, where they could imitate a verdict: an application named "No" would
+give the headline "No changes on prod". So only a single harmless word is left unquoted.
+"""
+
+import operator
+import re
+from itertools import takewhile
+
+from foretell.text.wording import abbreviate_hashes, shorten
+
+_MAX_NAME_LENGTH = 40
+_KEPT_PREFIX_LENGTH = len("sha-1234567")
+_CONTEXT_LENGTH = 4
+"""How many characters `quote_change` keeps before the first difference."""
+_PLAIN_WORD = re.compile(r"[A-Za-z0-9](?:[\w./+-]{0,38}[A-Za-z0-9])?", re.ASCII)
+_VERDICT_WORDS = frozenset({"no", "nothing", "none", "zero", "0", "all", "it", "the", "routine"})
+
+
+def quote_name(name: str) -> str:
+    """Abbreviate hashes in a name, and put it in backticks unless it's a harmless word.
+
+    >>> quote_name("web"), quote_name("No"), quote_name("web is safe")
+    ('web', '`No`', '`web is safe`')
+    """
+    name = abbreviate_hashes(name)
+    if _PLAIN_WORD.fullmatch(name) and name.lower() not in _VERDICT_WORDS:
+        return name
+    return format_code(name, _MAX_NAME_LENGTH)
+
+
+def quote_change(old: str, new: str) -> tuple[str, str]:
+    """Return two values like `quote_name`, but keep the part in which they differ.
+
+    Two commits with the same abbreviation become `sha-9b98c57…0a0a1` and `sha-9b98c57…0a0a2`.
+    """
+    if old == new or quote_name(old) != quote_name(new):
+        return quote_name(old), quote_name(new)
+
+    common_length = len(list(takewhile(bool, map(operator.eq, old, new))))
+    start = max(common_length - _CONTEXT_LENGTH, _KEPT_PREFIX_LENGTH)
+
+    def quote_excerpt(text: str) -> str:
+        excerpt = shorten(text[start:], _KEPT_PREFIX_LENGTH)
+        return format_code(f"{text[:_KEPT_PREFIX_LENGTH]}…{excerpt}")
+
+    return quote_excerpt(old), quote_excerpt(new)
+
+
+def format_code(text: str, limit: int = 120) -> str:
+    """Shorten text to one line in backticks. Replace inner backticks, which would end the span."""
+    line = shorten(" ".join(text.split()), limit).replace("`", "'")
+    return f"`{line}`" if line else "` `"
