@@ -1,11 +1,18 @@
-"""Say in whole sentences what happens to objects. All reports describe a change with these words.
+"""Describe changed objects in sentences, as plain text with names and values in backticks.
 
-A sentence is plain text with names and values in backticks.
+`list_facts` turns a change into facts: statements that have a subject and a predicate.
+
+    subject             predicate
+    Deployment `web`    restarts with the image 1.8.2 → 1.9.0
+    Service `web`       gets `clusterIP: None`, and loses `type`
+
+The two stay separate until `format_sentence`, so that objects with the same predicate can share a
+sentence: "Deployment `web` and Service `web` are added".
 """
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from foretell.model.impact import (
@@ -30,11 +37,11 @@ from foretell.text.wording import format_count, join_with_and
 
 _MAX_DESCRIBED_FIELDS = 3
 _MAX_NAMED = 3
-_CONTAINING_KEYS = frozenset(
+_GENERIC_KEYS = frozenset(
     {"spec", "template", "jobTemplate", "metadata", "data", "stringData", "values"}
     | {"containers", "initContainers"}
 )
-"""Keys that only lead to the part of an object that a reader would name."""
+"""Keys that are too generic to name the section of an object that changes."""
 _OBJECT_TITLE = re.compile(r"(?<![\w/.-])([A-Z][a-zA-Z0-9]{2,60}+)/((?>[\w@*/-]|[.:](?=\w))++)")
 
 
@@ -52,16 +59,57 @@ _LOSES = Verb("loses", "lose")
 _REORDERS = Verb("reorders", "reorder")
 _RESTARTS = Verb("restarts", "restart")
 _STAYS = Verb("stays", "stay")
-Predicate = tuple[tuple[Verb, str], ...]
-"""What happens to an object: verbs, each with the words that follow it."""
+
+
+class Phrase(NamedTuple):
+    """A verb and the words that follow it, if any."""
+
+    verb: Verb
+    rest: str = ""
+
+
+Predicate = tuple[Phrase, ...]
 
 
 class Fact(NamedTuple):
-    """One thing that happens to one object, such as its new image. A low `rank` is dangerous."""
+    """One statement about one object. A lower `rank` is more dangerous."""
 
     subject: str
     predicate: Predicate
     rank: float
+
+
+def list_facts(
+    change: ResourceChange, subject: str, versions: NewVersions, *, restarts: bool = False
+) -> Iterator[Fact]:
+    """Yield a fact for each new image of an object, and one for the rest of its change.
+
+    Args:
+        subject: The object's name in the sentence, from `name_object`.
+        versions: The new chart and image versions. Fields that only repeat one, such as version
+            labels, aren't described, so a change may have no facts.
+        restarts: Whether the change restarts the object's pods.
+    """
+    rank = rank_by_risk(change)
+    if predicate := _describe_action(change):
+        yield Fact(subject, predicate, rank)
+        return
+
+    image_updates = list(dict.fromkeys(list_image_updates(change)))
+    for update in image_updates:
+        image = f"the image {format_update(update, change.name)}"
+        phrase = Phrase(_RESTARTS, f"with {image}") if restarts else Phrase(_GETS, image)
+        yield Fact(subject, (phrase,), rank)
+
+    fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
+    phrases = _describe_fields(fields) if change.fields else [Phrase(_CHANGES)]
+    if not image_updates:  # otherwise, the image's fact covers the restart
+        if restarts:
+            phrases.append(Phrase(_RESTARTS))
+        elif not phrases and any(map(is_checksum, change.fields)):
+            phrases.append(Phrase(_CHANGES, "a checksum"))
+    if phrases:
+        yield Fact(subject, tuple(phrases), rank)
 
 
 def format_sentence(subjects: Sequence[str], predicate: Predicate) -> str:
@@ -89,147 +137,177 @@ def name_object(change: ResourceChange, *, with_namespace: bool = False) -> str:
     if not change.is_object:
         is_file = change.result_kind == UNRENDERED
         return f"The input {format_code(change.name)}" if is_file else format_code(change.name)
-    if change.short_title == change.name:
+    if change.short_title == change.name:  # a Terraform address already includes the type
         return format_code(change.name)
     name = f"{change.namespace}/{change.name}" if with_namespace else change.name
     return f"{quote_name(change.kind)} {format_code(name)}"
 
 
 def name_objects(changes: Sequence[ResourceChange]) -> list[str]:
-    """Name the objects of one target, with a namespace only if that tells two apart."""
-    counts = Counter(short for short, _ in {(x.short_title, x.namespace) for x in changes})
-    return [name_object(x, with_namespace=counts[x.short_title] > 1) for x in changes]
+    """Name each object, adding its namespace only if its kind and name are ambiguous."""
+    objects = {(change.short_title, change.namespace) for change in changes}
+    namespace_counts = Counter(title for title, _ in objects)
+    return [
+        name_object(change, with_namespace=namespace_counts[change.short_title] > 1)
+        for change in changes
+    ]
+
+
+def name_field(path: str) -> str:
+    """Return a short name for a field. A bare `name` is too vague, so it gets its list's name.
+
+    >>> name_field("spec.replicas"), name_field("spec.ports[0].name")
+    ('replicas', 'ports.name')
+    """
+    *parents, last = split_path(path) or [""]
+    if last == ".name" and len(parents) >= 2 and parents[-1].startswith("["):
+        return f"{parents[-2].removeprefix('.')}.name"
+    return shorten_path(path)
 
 
 def reword_titles(message: str) -> str:
-    """Turn each title such as `Deployment/web` in a message into "Deployment `web`"."""
+    """Rewrite each `Kind/name` outside backticks in the style of the other sentences.
+
+    >>> reword_titles("Deployment/web mounts `Data/files`")
+    'Deployment `web` mounts `Data/files`'
+    """
     parts = message.split("`")
-    if len(parts) % 2 == 0:
+    if len(parts) % 2 == 0:  # unbalanced backticks
         return message
     parts[::2] = (_OBJECT_TITLE.sub(r"\1 `\2`", part) for part in parts[::2])
     return "`".join(parts)
 
 
 def format_update(update: Update, context: str = "") -> str:
-    """Return `1.8.2 → 1.9.0`, after the name of the chart or image unless `context` has that."""
+    """Format an update, without its name if that repeats `context`, a name already in the sentence.
+
+    >>> update = Update("redis", "7.2", "7.4")
+    >>> format_update(update, "web"), format_update(update, "redis-primary")
+    ('redis 7.2 → 7.4', '7.2 → 7.4')
+    """
     versions = " → ".join(quote_change(update.old, update.new))
     return versions if is_named_by(update, context) else f"{quote_name(update.name)} {versions}"
 
 
 def is_named_by(update: Update, name: str) -> bool:
-    """Return whether a reader would take the update for that of the thing with this name."""
+    """Return whether the update is unnamed, or either name contains the other as whole words."""
     shorter, longer = sorted((update.name, name), key=len)
     return not update.name or f"-{shorter}-" in f"-{longer}-"
 
 
-def list_facts(
-    change: ResourceChange, subject: str, versions: NewVersions, *, restarts: bool = False
-) -> Iterator[Fact]:
-    """Yield what happens to an object. Yield nothing if only labels follow a new version."""
-    rank = rank_by_risk(change)
-    if predicate := _describe_action(change):
-        yield Fact(subject, predicate, rank)
-        return
-    updates = list(dict.fromkeys(list_image_updates(change)))
-    for update in updates:
-        image = f"the image {format_update(update, change.name)}"
-        yield Fact(subject, ((_RESTARTS, f"with {image}") if restarts else (_GETS, image),), rank)
-    fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
-    predicate = tuple(_describe_fields(fields)) if fields or not change.fields else ()
-    has_checksum = any(map(is_checksum, change.fields))
-    if not updates and (restarts or (has_checksum and not predicate)):
-        predicate += ((_RESTARTS, ""),) if restarts else ((_CHANGES, "a checksum"),)
-    if predicate:
-        yield Fact(subject, predicate, rank)
-
-
-def _describe_action(change: ResourceChange) -> Predicate:
-    """Return what happens to an object as a whole, or nothing for an update."""
+def _describe_action(change: ResourceChange) -> Predicate | None:
+    """Describe a change of the whole object. Return None for an ordinary update of its fields."""
     reason = f" ({change.reason})" if change.reason else ""
     match change.effect:
         case Effect.CREATED:
-            return ((_IS, "added"),)
+            return (Phrase(_IS, "added"),)
         case Effect.DELETED:
-            return ((_IS, "replaced by a new version" if change.is_regenerated else "deleted"),)
+            return (
+                Phrase(_IS, "replaced by a new version" if change.is_regenerated else "deleted"),
+            )
         case Effect.RECREATED:
-            return ((_IS, "replaced"),)
+            return (Phrase(_IS, "replaced"),)
         case Effect.KEPT:
-            return ((_IS, "no longer managed"), (_STAYS, f"in place{reason}"))
+            return (Phrase(_IS, "no longer managed"), Phrase(_STAYS, f"in place{reason}"))
         case Effect.NOT_APPLIED:
-            return ((_CHANGES, f"in git, but not in the cluster{reason}"),)
+            return (Phrase(_CHANGES, f"in git, but not in the cluster{reason}"),)
         case _:
             pass
+
     if READ_DURING_APPLY in change.notes:
-        return ((_IS, READ_DURING_APPLY),)
+        return (Phrase(_IS, READ_DURING_APPLY),)
     if change.action is Action.NO_OP:
-        is_in_state = change.result_kind == PLAN_KIND and change.tags
-        details = f"only in the state ({', '.join(change.tags)})" if is_in_state else ""
-        return ((_CHANGES, details or "only in ways that are ignored"),)
-    return ()
+        if change.result_kind == PLAN_KIND and change.tags:  # such as a Terraform import or move
+            return (Phrase(_CHANGES, f"only in the state ({', '.join(change.tags)})"),)
+        return (Phrase(_CHANGES, "only in ways that are ignored"),)
+    return None
 
 
-def _describe_fields(fields: Sequence[FieldChange]) -> Iterator[tuple[Verb, str]]:
-    """Describe a few fields one by one, and otherwise name the sections that they are in."""
-    fields = merge_elements([x for x in fields if not is_metadata(x.path)] or fields)
-    if not 0 < len(fields) <= _MAX_DESCRIBED_FIELDS:
-        sections = list(dict.fromkeys(format_code(_find_section(x.path)) for x in fields))
-        if len(sections) > _MAX_NAMED + 1:
+def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
+    """Describe a few fields one by one, or many by the sections that they are in."""
+    # Labels and annotations are mentioned only if nothing else changes.
+    main_fields = [field for field in fields if not is_metadata(field.path)]
+    fields = _merge_list_elements(main_fields or fields)
+
+    if len(fields) > _MAX_DESCRIBED_FIELDS:
+        sections = list(dict.fromkeys(format_code(_find_section(field.path)) for field in fields))
+        if len(sections) > _MAX_NAMED + 1:  # "other fields" replaces at least two
             sections = [*sections[:_MAX_NAMED], "other fields"]
-        yield _CHANGES, join_with_and(sections)
-        return
-    objects_by_verb: dict[Verb, list[str]] = {}
-    for verb, text in dict.fromkeys(map(_describe_field, fields)):
-        objects_by_verb.setdefault(verb, []).append(text)
-    for verb, texts in objects_by_verb.items():
-        yield verb, join_with_and(texts)
+        return [Phrase(_CHANGES, join_with_and(sections))]
+
+    texts_by_verb: dict[Verb, list[str]] = {}
+    for phrase in dict.fromkeys(map(_describe_field, fields)):
+        texts_by_verb.setdefault(phrase.verb, []).append(phrase.rest)
+    return [Phrase(verb, join_with_and(texts)) for verb, texts in texts_by_verb.items()]
 
 
-def merge_elements(fields: Iterable[FieldChange]) -> list[FieldChange]:
-    """Let the name of a list's element, such as a variable, stand for it if it comes or goes."""
-    fields = list(fields)
-    elements = tuple(
-        field.path.removesuffix("name")
+def _merge_list_elements(fields: Sequence[FieldChange]) -> list[FieldChange]:
+    """Keep only the `name` field of each list element that is added or deleted.
+
+    A new variable adds both `env[DEBUG].name` and `env[DEBUG].value`, but is one change.
+    """
+    name_paths = {
+        field.path
         for field in fields
         if field.path.endswith("].name") and field.action in (FieldAction.ADD, FieldAction.DELETE)
-    )
-    names = {f"{element}name" for element in elements}
-    return [x for x in fields if x.path in names or not x.path.startswith(elements)]
+    }
+    element_prefixes = tuple(path.removesuffix("name") for path in name_paths)
+    return [
+        field
+        for field in fields
+        if field.path in name_paths or not field.path.startswith(element_prefixes)
+    ]
 
 
-def _describe_field(field: FieldChange) -> tuple[Verb, str]:
-    *parents, last = split_path(field.path) or [""]
-    is_whole = field.action in (FieldAction.ADD, FieldAction.DELETE)
-    if last == ".name" and is_whole and parents and parents[-1].startswith("["):
-        *parents, last = parents
-    is_element = last.startswith("[") and not last.startswith('["')
-    list_name = format_code(shorten_path("".join(parents)))
-    name = name_field(field.path)
-    old, new = shorten_value(field.old), shorten_value(field.new)
+def _describe_field(field: FieldChange) -> Phrase:
     if field.action is FieldAction.MOVE:
-        return _REORDERS, list_name
-    if field.text_line or (not is_whole and (old is None or new is None or old == new)):
-        return _CHANGES, format_code(name)
-    if not is_whole:
-        return (
-            _CHANGES,
-            f"{format_code(name)} from {format_code(str(old))} to {format_code(str(new))}",
-        )
-    verb, value = (_GETS, new) if field.action is FieldAction.ADD else (_LOSES, old)
-    if is_element:
-        return verb, f"{format_code(value) if value else 'an entry'} in {list_name}"
-    return verb, format_code(f"{name}: {value}" if value and verb is _GETS else name)
+        return Phrase(_REORDERS, _name_parent(split_path(field.path)))
+
+    name = format_code(name_field(field.path))
+    if field.text_line:  # only some lines of a multi-line string
+        return Phrase(_CHANGES, name)
+    if field.action in (FieldAction.ADD, FieldAction.DELETE):
+        return _describe_added_or_deleted(field)
+
+    old = shorten_value(field.old)
+    new = shorten_value(field.new)
+    if old is None or new is None or old == new:  # masked, too long, or equal once formatted
+        return Phrase(_CHANGES, name)
+    return Phrase(_CHANGES, f"{name} from {format_code(old)} to {format_code(new)}")
 
 
-def name_field(path: str) -> str:
-    """Return the end of a path. A bare `name` would say nothing, so its list comes first."""
-    *parents, last = split_path(path) or [""]
-    if last == ".name" and parents[1:] and parents[-1].startswith("["):
-        return f"{parents[-2].removeprefix('.')}.name"
-    return shorten_path(path)
+def _describe_added_or_deleted(field: FieldChange) -> Phrase:
+    """Return a phrase such as "gets `replicas: 2`" or "loses `DEBUG` in `env`"."""
+    is_added = field.action is FieldAction.ADD
+    verb = _GETS if is_added else _LOSES
+    value = shorten_value(field.new if is_added else field.old)
+
+    segments = split_path(field.path)
+    if len(segments) >= 2 and segments[-1] == ".name" and segments[-2].startswith("["):
+        segments.pop()  # `env[DEBUG].name` represents all of `env[DEBUG]`
+    if segments and _is_list_element(segments[-1]):
+        element = format_code(value) if value else "an entry"
+        return Phrase(verb, f"{element} in {_name_parent(segments)}")
+
+    name = name_field(field.path)
+    return Phrase(verb, format_code(f"{name}: {value}" if is_added and value else name))
+
+
+def _name_parent(segments: Sequence[str]) -> str:
+    return format_code(shorten_path("".join(segments[:-1])))
+
+
+def _is_list_element(segment: str) -> bool:
+    """Return True for `[0]` and `[web]`, but not for a quoted map key such as `["app.conf"]`."""
+    return segment.startswith("[") and not segment.startswith('["')
 
 
 def _find_section(path: str) -> str:
-    """Return the outermost key that says what a field is about, such as `livenessProbe`."""
-    keys = [x for x in split_path(path) if not x.startswith("[") or x.startswith('["')]
+    """Return the outermost key of a path that isn't generic.
+
+    >>> _find_section("spec.template.spec.containers[web].livenessProbe.httpGet.port")
+    'livenessProbe'
+    """
+    keys = [segment for segment in split_path(path) if not _is_list_element(segment)]
     names = [key.removeprefix(".").strip('["]') for key in keys]
-    return next((name for name in names if name not in _CONTAINING_KEYS), shorten_path(path))
+    return next((name for name in names if name not in _GENERIC_KEYS), shorten_path(path))
