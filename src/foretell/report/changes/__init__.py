@@ -1,4 +1,11 @@
-"""Group the changes of many targets, and describe them.
+"""Group and describe the changes of many targets (clusters, applications or Terraform stacks).
+
+    change_groups.py    `group_by_changes` groups the targets that have equal changes
+    applications.py     `list_applications` regroups those changes by application
+    sentences.py        `list_facts` describes the change of one object
+    destinations.py     `Destinations` names where it happens, using `application_names.py`
+    updates.py          finds new versions of images and charts, using `charts.py`
+    counts.py           counts targets by status and by new version
 
 Start reading at `change_groups.py`.
 """

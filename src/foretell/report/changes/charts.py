@@ -11,16 +11,16 @@ _DECLARED_VERSIONS = {
     "HelmChart": re.compile(r"spec\.version"),
     "Application": re.compile(r"spec\.(?:source|sources\[[^]]*\])\.targetRevision"),
 }
-"""The fields that select a chart's version, by kind. They exist even if it can't be rendered."""
+"""The fields that select a chart's version, by kind. Reading them needs no rendered chart."""
 _ARTIFACT_VERSIONS = {"OCIRepository": re.compile(r"spec\.ref\.(?:tag|semver)")}
-"""An artifact may hold a chart or manifests, and the changed fields don't tell which."""
+"""Separate from charts, because an OCI artifact may also hold plain manifests."""
 _VERSION = re.compile(r"[~^>=< ]*v?\d+\.[\dx*][\w.+*,~^<>=| -]{0,60}")
-"""A version or a range, as opposed to a branch or a commit."""
-_DEPENDENCY_VERSION = re.compile(r"(?:dependencies|helmCharts)\[([^]]+)\]\.version")
+"""Matches a version or a range, such as `v1.2.3` or `>=1.x`, but not a branch or a commit."""
+_DEPENDENCY_VERSION = re.compile(r"(?:dependencies|helmCharts)\[(?P<chart>[^]]+)\]\.version")
 
 
 def list_new_charts(change: ResourceChange) -> Iterator[str]:
-    """Describe each chart version that an update replaces, such as `redis 19.6.4 → 20.0.1`."""
+    """Describe each new chart version that an object selects, such as `redis 19.6.4 → 20.0.1`."""
     return _list_new_versions(change, _DECLARED_VERSIONS)
 
 
@@ -29,32 +29,39 @@ def list_new_artifacts(change: ResourceChange) -> Iterator[str]:
     return _list_new_versions(change, _ARTIFACT_VERSIONS)
 
 
+def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
+    """Like `list_new_charts`, for the fields of a Chart.yaml or a kustomization.
+
+    `list_dependency_updates` in `updates.py` parses this format.
+    """
+    for field in fields:
+        match = _DEPENDENCY_VERSION.fullmatch(field.path)
+        if match and _changes_version(field):
+            yield f"{match['chart']} {field.old} → {field.new}"
+
+
 def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:
-    """Yield the fields in which a deployer selects another version of a chart or an artifact."""
+    """Yield the changed fields of a Flux or Argo CD object that set a chart or artifact version."""
     return _list_version_fields(change, _DECLARED_VERSIONS | _ARTIFACT_VERSIONS)
 
 
 def _list_new_versions(
-    change: ResourceChange, paths: Mapping[str, re.Pattern[str]]
+    change: ResourceChange, patterns_by_kind: Mapping[str, re.Pattern[str]]
 ) -> Iterator[str]:
-    fields = _list_version_fields(change, paths)
+    fields = _list_version_fields(change, patterns_by_kind)
     return (f"{change.name} {field.old} → {field.new}" for field in fields)
 
 
 def _list_version_fields(
-    change: ResourceChange, paths: Mapping[str, re.Pattern[str]]
+    change: ResourceChange, patterns_by_kind: Mapping[str, re.Pattern[str]]
 ) -> Iterator[FieldChange]:
-    if change.action is Action.MODIFY and (path := paths.get(change.kind)):
-        for field in change.fields:
-            if path.fullmatch(field.path) and _changes_version(field):
-                yield field
+    path_pattern = patterns_by_kind.get(change.kind)
+    if change.action is not Action.MODIFY or path_pattern is None:
+        return
 
-
-def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
-    """Like `list_new_charts`, for the fields of a Chart.yaml or a kustomization."""
-    for field in fields:
-        if (match := _DEPENDENCY_VERSION.fullmatch(field.path)) and _changes_version(field):
-            yield f"{match[1]} {field.old} → {field.new}"
+    for field in change.fields:
+        if path_pattern.fullmatch(field.path) and _changes_version(field):
+            yield field
 
 
 def _changes_version(field: FieldChange) -> bool:

@@ -1,4 +1,9 @@
-"""Find the new versions of charts and images, and the fields that only follow them."""
+"""Find the new versions of charts and images, and separate them from other changed fields.
+
+Updating a chart changes many fields: the version in its *deployer* (the HelmRelease or Application
+that deploys it), the `helm.sh/chart` label of every object, and often image tags. A report
+mentions each `Update` once, and describes only the remaining fields.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -21,11 +26,16 @@ _RENDERED_SETTING = re.compile(
 )
 """Matches the fields of a deployer whose effect shows in the objects that it renders."""
 _MAJOR_VERSION = re.compile(r"v?(\d{1,3})(?:[.-]|\Z)")
-_NAME_AND_VERSION = re.compile(r"(.{1,200}?)-(v?\d++\.\d++\.\d++.*+)")
+_NAME_AND_VERSION = re.compile(r"(?P<name>.{1,200}?)-(?P<version>v?\d++\.\d++\.\d++.*+)")
+"""Matches the value of a chart label, such as `cert-manager-v1.21.0`."""
 
 
 class Update(NamedTuple):
-    """A new version of a chart or an image. For another image, `old` and `new` are whole names."""
+    """A new version of a chart or an image, such as `Update("redis", "7.2", "7.4")`.
+
+    If an image moves to a different repository, there is no common name. `name` is then empty, and
+    `old` and `new` are the full image references.
+    """
 
     name: str
     old: str
@@ -33,42 +43,47 @@ class Update(NamedTuple):
 
     @property
     def is_major(self) -> bool:
-        """Whether it's another image, or the first number of the version changes."""
+        """Whether the image's repository or the first number of the version changes."""
         old, new = (_MAJOR_VERSION.match(version) for version in (self.old, self.new))
         return not self.name or bool(old and new and old[1] != new[1])
 
 
 def list_image_updates(change: ResourceChange) -> Iterator[Update]:
-    """Yield the images that an update replaces."""
-    for before, after in list_image_changes(change):
-        (_, old), (new_name, new) = split_image(before), split_image(after)
-        if _name_repository(before) != _name_repository(after):
-            yield Update("", before, after)
-        elif old != new:
-            yield Update(new_name, old, new)
-        else:
-            digests = (text.partition("@")[2].removeprefix("sha256:") for text in (before, after))
-            yield Update(new_name, *(digest or new for digest in digests))
+    """Yield an update for each image that changes in an object."""
+    for old_image, new_image in list_image_changes(change):
+        old_name, old_tag = split_image(old_image)
+        new_name, new_tag = split_image(new_image)
+        has_same_path = old_image.rpartition("/")[0] == new_image.rpartition("/")[0]
+
+        if old_name != new_name or not has_same_path:
+            yield Update(name="", old=old_image, new=new_image)
+        elif old_tag != new_tag:
+            yield Update(new_name, old_tag, new_tag)
+        else:  # only the digest is added, removed or changed
+            yield Update(
+                new_name, _get_digest(old_image) or old_tag, _get_digest(new_image) or new_tag
+            )
 
 
 def list_chart_updates(change: ResourceChange) -> Iterator[Update]:
-    """Yield the charts that a deployer declares, or that the labels of an object name."""
+    """Yield the chart updates in a deployer's spec, or in any object's chart label."""
     for field in list_declared_versions(change):
         yield Update(change.name, str(field.old), str(field.new))
+
     for field in change.fields:
         if field.path.startswith("metadata.") and _CHART_LABEL.search(field.path):
             old, new = (_NAME_AND_VERSION.fullmatch(str(text)) for text in (field.old, field.new))
-            if old and new and old[1] == new[1]:
-                yield Update(new[1], old[2], new[2])
+            if old and new and old["name"] == new["name"]:
+                yield Update(new["name"], old["version"], new["version"])
 
 
 def list_dependency_updates(rollup: TargetRollup, files: Iterable[ChangedFile]) -> Iterator[Update]:
-    """Yield the charts that a changed Chart.yaml or kustomization of the target depends on."""
+    """Yield the chart updates in the Chart.yaml and kustomization files that a target reads."""
     for file in files:
         if rollup.target.id in file.targets:
-            for text in file.charts:
-                before, _, new = text.partition(" → ")
-                name, _, old = before.partition(" ")
+            for text in file.charts:  # `redis 19.6.4 → 20.0.1`, from `list_new_dependencies`
+                name_and_old, _, new = text.partition(" → ")
+                name, _, old = name_and_old.partition(" ")
                 yield Update(name, old, new)
 
 
@@ -80,29 +95,33 @@ def find_new_versions(changes: Iterable[ResourceChange]) -> NewVersions:
 
 
 def list_other_fields(change: ResourceChange, versions: NewVersions) -> list[FieldChange]:
-    """Return the fields that a sentence about the new charts and images leaves unsaid."""
-    declared, images = list(list_declared_versions(change)), list(list_image_changes(change))
-    return [
-        field
-        for field in change.fields
-        if field not in declared and not (changes_image(field) and images)
-        if not versions.explain(change, field)
-    ]
+    """Return the changed fields that are neither an update nor a copy of one of `versions`."""
+    declared_versions = list(list_declared_versions(change))
+    has_image_updates = any(list_image_changes(change))
+
+    other_fields = []
+    for field in change.fields:
+        is_update = field in declared_versions or (has_image_updates and changes_image(field))
+        if not is_update and not versions.explain(change, field):
+            other_fields.append(field)
+    return other_fields
 
 
 def changes_only_versions(change: ResourceChange, versions: NewVersions) -> bool:
-    """Return whether an update has nothing but versions, and the checksums that follow."""
+    """Return whether an object is updated in place, with new versions and at most checksums too."""
     if not change.is_object_update or change.immutable_fields:
         return False
     has_version = not all(map(is_checksum, change.fields))
-    return has_version and all(versions.explain(change, x) for x in change.fields)
-
-
-def _name_repository(image: str) -> tuple[str, str]:
-    return image.rpartition("/")[0], split_image(image)[0]
+    return has_version and all(versions.explain(change, field) for field in change.fields)
 
 
 def changes_own_settings(deployer: ResourceChange) -> bool:
     """Return whether a deployer changes something that its objects can't show, such as `prune`."""
     fields = list_other_fields(deployer, find_new_versions([deployer]))
-    return not all(_RENDERED_SETTING.match(x.path) or is_metadata(x.path) for x in fields)
+    return not all(
+        _RENDERED_SETTING.match(field.path) or is_metadata(field.path) for field in fields
+    )
+
+
+def _get_digest(image: str) -> str:
+    return image.partition("@")[2].removeprefix("sha256:")
