@@ -1,4 +1,11 @@
-"""Collapse the hunks that only follow a new version, and count their lines."""
+"""Remove the hunks of a diff that only repeat a new version, and count their lines.
+
+Updating a chart changes the version labels of every object, which buries the real changes. One note
+replaces those hunks: "39 other lines only swap 2.30.4 for 2.31.0."
+
+Only the fields that `NewVersions.explain` allows are removed. Elsewhere, as in a volume's
+`subPath`, the same number could select different data (ADR 50).
+"""
 
 import re
 from collections import Counter
@@ -24,11 +31,13 @@ class VersionBump(NamedTuple):
 
 
 class CollapsedChange(NamedTuple):
-    """A change from which most hunks that only bump a version were removed.
+    """The result of `collapse_version_bumps`.
 
-    Such a hunk stays if it changes an image, or if it's the first hunk and no other would be left.
-    `shown_lines` counts the changed lines in the bump hunks that stay, and `collapsed_lines` in the
-    removed ones. `changes_only_versions` describes the original change.
+    Attributes:
+        change: The change with only the remaining hunks.
+        collapsed_lines: The number of lines with each bump in the removed hunks.
+        shown_lines: The same for the hunks that only bump versions, but remain.
+        changes_only_versions: Whether every hunk of the original change only bumps versions.
     """
 
     change: ResourceChange
@@ -38,22 +47,29 @@ class CollapsedChange(NamedTuple):
 
 
 def collapse_version_bumps(change: ResourceChange, versions: NewVersions | None) -> CollapsedChange:
-    """Remove and count the hunks that only follow these versions. Keep those with images."""
+    """Remove and count the hunks that only repeat one of `versions`. With None, remove nothing.
+
+    Hunks that change an image always remain.
+    """
     hunks = list_hunks(change) if versions else []
-    counts = [_count_bumped_lines(change, hunk, versions) for hunk in hunks] if versions else []
-    visible = [
+    if versions is None or not hunks:
+        return CollapsedChange(change, Counter(), Counter(), changes_only_versions=False)
+
+    bumps_by_hunk = [_count_bumped_lines(change, hunk, versions) for hunk in hunks]
+    shown_indexes = [
         index
         for index, hunk in enumerate(hunks)
-        if not counts[index] or any(map(changes_image, hunk.fields))
+        if not bumps_by_hunk[index] or any(map(changes_image, hunk.fields))
     ]
-    if hunks and not visible:
-        visible = [0]  # keep one hunk as an example
-    shown_lines = sum((counts[index] for index in visible), Counter[VersionBump]())
+    if not shown_indexes:
+        shown_indexes = [0]  # keep one hunk as an example
+
+    shown_lines = sum((bumps_by_hunk[index] for index in shown_indexes), Counter[VersionBump]())
     return CollapsedChange(
-        change=keep_hunks(change, (hunks[index] for index in visible)) if hunks else change,
-        collapsed_lines=sum(counts, Counter[VersionBump]()) - shown_lines,
+        change=keep_hunks(change, (hunks[index] for index in shown_indexes)),
+        collapsed_lines=sum(bumps_by_hunk, Counter[VersionBump]()) - shown_lines,
         shown_lines=shown_lines,
-        changes_only_versions=bool(counts) and all(counts),
+        changes_only_versions=all(bumps_by_hunk),
     )
 
 
@@ -74,20 +90,27 @@ def _count_bumped_lines(
             if bump is None or is_checksum(field) or not versions.explain(change, field):
                 return Counter()
             counts[bump] += 1
-    # Never hide a line that no field accounts for.
+
+    # Each bump is one `-` and one `+` line. Never hide a hunk that changes any other line.
     return counts if len(hunk.list_changed_lines()) == 2 * counts.total() else Counter()
 
 
 def _list_bumps(field: FieldChange) -> list[VersionBump | None]:
     """Return the version bump in each line of a field, and None for any other difference."""
-    old, new = str(field.old).split("\n"), str(field.new).split("\n")
+    old = str(field.old).split("\n")
+    new = str(field.new).split("\n")
     return list(map(_find_bump, old, new)) if len(old) == len(new) else [None]
 
 
 def _find_bump(old_line: str, new_line: str) -> VersionBump | None:
-    """Return the version bump between two lines, or None unless it's the only difference."""
+    """Return the version bump between two lines, or None unless it's the only difference.
+
+    >>> _find_bump("web-1.2.3", "web-1.3.0")
+    VersionBump(old='1.2.3', new='1.3.0')
+    """
     # Splitting puts the versions at odd indexes, and the text around them at even ones.
-    old, new = _VERSION.split(old_line), _VERSION.split(new_line)
+    old = _VERSION.split(old_line)
+    new = _VERSION.split(new_line)
     if old[::2] != new[::2]:
         return None
     bumps = {bump for bump in map(VersionBump, old[1::2], new[1::2]) if bump.old != bump.new}
