@@ -1,4 +1,15 @@
-"""Choose the diffs of a report: each distinct change once, ranked, with repetition collapsed."""
+"""Choose the diffs of a report: each distinct change once, the most dangerous first.
+
+The input already merges equal changes of one object across targets (clusters, applications or
+Terraform stacks). This module also merges across objects:
+
+1. Rank each change, and remove the hunks that only repeat a new version.
+2. Group the objects that change in the same way.
+3. Show the first diff of each group, with a note: "The same in 4 other objects: Service/api, …".
+
+A lower rank is more dangerous. Deletions rank below `DENIAL_RANK`, the rank of a policy denial.
+Changes to CRD schemas, hooks and labels are *minor*: they rank at `MINOR_RANK` or above.
+"""
 
 import re
 from collections import Counter
@@ -45,13 +56,15 @@ _MAX_OUTLIER_CANDIDATES = 200
 
 @dataclass(frozen=True, slots=True)
 class DiffGroup:
-    """One diff of a report, and the names of the targets that get it.
+    """One diff of a report, which may represent several objects and targets.
 
-    `title` describes the change: `StatefulSet/payments/ledger replaced`. `note` summarizes the
-    omitted parts. `ranks` has the risk rank of each hunk (lower is more dangerous); the last rank
-    applies to all remaining hunks. Collapsed diffs are shown only on request. `is_helm_values`
-    marks a diff of Helm values, which is collapsed because the objects' diffs show its effect.
-    `changes` are all those that the diff stands for.
+    Attributes:
+        title: The heading, such as `StatefulSet/payments/ledger replaced`.
+        note: A summary of the omitted objects and lines.
+        ranks: The rank of each hunk. The last rank applies to all remaining hunks.
+        is_collapsed: Whether the diff is shown only on request.
+        is_helm_values: Whether it's a diff of Helm values whose effect the objects' diffs show.
+        changes: All changes that the diff represents. It shows the first.
     """
 
     title: str
@@ -66,10 +79,7 @@ class DiffGroup:
 
 @dataclass(frozen=True)
 class _RankedChange:
-    """The change of one object, with the targets that get it and its risk rank.
-
-    `collapsed` is the change without repeated version bumps. A lower `rank` is more dangerous.
-    """
+    """One object's change, both complete (`original`) and without version bumps (`collapsed`)."""
 
     original: SharedChange
     collapsed: CollapsedChange
@@ -82,12 +92,16 @@ class _RankedChange:
 
     @cached_property
     def content_key(self) -> tuple[str, ...]:
-        """The changed fields, without the names of containers."""
+        """A key that is equal for the same field changes, even in differently named containers."""
         change = self.collapsed.change
-        return tuple(
-            change.make_field_key(field).replace(field.path, _CONTAINER.sub("", field.path), 1)
-            for field in change.fields
-        ) or (change.content_key,)
+        if not change.fields:
+            return (change.content_key,)
+
+        keys = []
+        for field in change.fields:
+            path_in_container = _CONTAINER.sub("", field.path)
+            keys.append(change.make_field_key(field).replace(field.path, path_in_container, 1))
+        return tuple(keys)
 
     @cached_property
     def changed_paths(self) -> set[str]:
@@ -102,44 +116,20 @@ def group_diffs(
 ) -> list[DiffGroup]:
     """Return each distinct change once, the most dangerous first.
 
-    Objects that change in the same way on the same targets share one diff. With `is_brief`, even
-    two objects with the same change do, on whichever targets. `omitted` changes get no diff.
+    Args:
+        is_brief: Merge more, for the report of a commit: even two objects share a diff, and they
+            may be on different targets.
+        omitted: Changes that get no diff.
     """
-    entries_by_key: dict[Hashable, list[_RankedChange]] = {}
-    api_versions: dict[str, set[str]] = {}
-    for entry in _rank_changes(change_groups, omitted):
-        key: Hashable = (entry.target_names, entry.rank, _make_similarity_key(entry))
-        if is_brief and entry.change.plan_text and entry.change.is_object_update:
-            key = entry.rank, entry.change.tags, _list_planned_lines(entry.change)
-        elif is_brief and entry.rank < MINOR_RANK and entry.change.is_object_update:
-            key = (entry.rank, entry.change.tags, entry.content_key) if entry.change.fields else key
-        entries_by_key.setdefault(key, []).append(entry)
-        api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
-    groups: list[list[_RankedChange]] = []
-    for entries in sorted(entries_by_key.values(), key=_rank_group):
-        changes_only_metadata = get_impact(entries[0].change) is Impact.METADATA
-        share_one_diff = is_brief or changes_only_metadata or len(entries) > _MAX_UNMERGED_DIFFS
-        groups += [entries] if share_one_diff else [[entry] for entry in entries]
-    ambiguous_titles = {title for title, versions in api_versions.items() if len(versions) > 1}
-    ungrouped = [entries[0] for entries in groups[:_MAX_OUTLIER_CANDIDATES] if len(entries) == 1]
+    entries = list(_rank_changes(change_groups, omitted))
+    groups = _group_similar_changes(entries, is_brief=is_brief)
+
+    ambiguous_titles = _find_ambiguous_titles(entries)
+    ungrouped = [group[0] for group in groups[:_MAX_OUTLIER_CANDIDATES] if len(group) == 1]
     return [
-        _make_group(entries, _format_title(entries[0].original, ambiguous_titles), ungrouped)
-        for entries in groups
+        _make_group(group, _format_title(group[0].original, ambiguous_titles), ungrouped)
+        for group in groups
     ]
-
-
-def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
-    """Return the changed lines of a Terraform update. Only equal updates share a diff.
-
-    An old value doesn't count if the new one isn't known yet.
-    """
-    lines = (line for line in change.plan_text.splitlines()[1:] if not line.startswith(" "))
-    return tuple(line.partition(" = ")[0] if line.endswith(_UNKNOWN) else line for line in lines)
-
-
-def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
-    """Return a sort key: by risk, and at equal risk, large groups last."""
-    return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
 
 
 def _rank_changes(
@@ -148,40 +138,93 @@ def _rank_changes(
     """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
     originals = [original for original in list_shared_changes(groups) if original.change.diff]
     versions = find_new_versions(original.change for original in originals)
-    unblocked_changes = {
-        original
-        for group in groups
-        if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0])
-        for original in group.changes
-    }
-    for original in (original for original in originals if original not in omitted):
+    unblocked_changes = set[SharedChange]()
+    for group in groups:
+        if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0]):
+            unblocked_changes.update(group.changes)
+
+    for original in originals:
+        if original in omitted:
+            continue
+
         change = original.change
         rank = rank_by_risk(change)
+        # Dangerous changes and Terraform's plan text are shown in full.
         can_collapse = change.is_object_update and rank > DENIAL_RANK and not change.plan_text
         collapsed = collapse_version_bumps(change, versions if can_collapse else None)
-        # A change that only blocked targets get is probably the reason for the denial.
+
+        # If some targets pass, a change that only blocked targets get probably caused the denial.
         may_cause_denial = original not in unblocked_changes and is_blocked(original.targets[0])
         if may_cause_denial and unblocked_changes and rank < MINOR_RANK:
             rank = min(rank, DENIAL_RANK)
-        yield _RankedChange(
-            original, collapsed, tuple(map(format_target_name, original.targets)), rank
-        )
+
+        target_names = tuple(map(format_target_name, original.targets))
+        yield _RankedChange(original, collapsed, target_names, rank)
+
+
+def _group_similar_changes(
+    entries: Sequence[_RankedChange], *, is_brief: bool
+) -> list[list[_RankedChange]]:
+    """Return the changes that each diff represents, in the order of the report."""
+    entries_by_key: dict[Hashable, list[_RankedChange]] = {}
+    for entry in entries:
+        entries_by_key.setdefault(_make_group_key(entry, is_brief=is_brief), []).append(entry)
+
+    groups = []
+    for similar in sorted(entries_by_key.values(), key=_rank_group):
+        changes_only_metadata = get_impact(similar[0].change) is Impact.METADATA
+        if is_brief or changes_only_metadata or len(similar) > _MAX_UNMERGED_DIFFS:
+            groups.append(similar)
+        else:
+            groups.extend([entry] for entry in similar)
+    return groups
+
+
+def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
+    """Return a sort key: by risk, and at equal risk, large groups last."""
+    return entries[0].rank, len(entries) > _MAX_UNMERGED_DIFFS
+
+
+def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
+    """Return a key that is equal for changes that may share a diff.
+
+    Only one diff per key is shown, so a key must cover each value that reviewers need (ADR 50).
+    """
+    change = entry.change
+    if is_brief and change.is_object_update:
+        if change.plan_text:
+            return entry.rank, change.tags, _list_planned_lines(change)
+        if entry.rank < MINOR_RANK and change.fields:
+            return entry.rank, change.tags, entry.content_key
+    return entry.target_names, entry.rank, _make_similarity_key(entry)
 
 
 def _make_similarity_key(entry: _RankedChange) -> Hashable:
     """Return a key that is equal for objects that change in the same way."""
-    change, collapsed = entry.change, entry.collapsed
-    impact = get_impact(change)
+    change = entry.change
     if not change.is_object_update or not has_hunks(change.diff):
         return entry.original  # unique, so it is never grouped
-    if collapsed.changes_only_versions:
+
+    if entry.collapsed.changes_only_versions:
+        # Minor changes share a diff whatever their versions, because the note lists those.
         is_minor = entry.rank >= MINOR_RANK and not any(list_image_changes(change))
-        return change.tags, frozenset(() if is_minor else collapsed.shown_lines)
+        return change.tags, frozenset(() if is_minor else entry.collapsed.shown_lines)
+
+    impact = get_impact(change)
     if impact is Impact.SCHEMA and change.diff.count("\n") > _MAX_SCHEMA_LINES:
         return change.tags, impact
     if impact is Impact.METADATA:
         return change.tags, entry.content_key
-    return change.tags, change.kind, collapsed.change.content_key
+    return change.tags, change.kind, entry.collapsed.change.content_key
+
+
+def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
+    """Return the changed lines of a Terraform update, without the heading that has its address.
+
+    An old value is dropped if the new one is known only after the apply.
+    """
+    lines = (line for line in change.plan_text.splitlines()[1:] if not line.startswith(" "))
+    return tuple(line.partition(" = ")[0] if line.endswith(_UNKNOWN) else line for line in lines)
 
 
 def _make_group(
@@ -195,58 +238,70 @@ def _make_group(
     change = first.collapsed.change
     impact = get_impact(change)
     is_helm_values = not change.is_object and impact is Impact.NONE
-    diff, ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
+
+    diff, hunk_ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     if change.plan_text:
         # Terraform names every resource, and the note has room for only a few.
         unnamed = dict.fromkeys(entry.change.name for entry in entries[1 + _MAX_LISTED_NAMES :])
         diff = change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed)
+
+    # The first hunk gets the rank of the whole change, and no later hunk may outrank it.
+    ranks = (first.rank, *(max(rank, first.rank) for rank in hunk_ranks[1:]))
     return DiffGroup(
         title=title,
         diff=diff,
-        target_names=tuple(dict.fromkeys(name for x in entries for name in x.target_names)),
+        target_names=tuple(dict.fromkeys(name for entry in entries for name in entry.target_names)),
         note=" ".join(_format_notes(entries, ungrouped)),
-        ranks=(first.rank, *(max(rank, first.rank) for rank in ranks[1:])),
+        ranks=ranks,
         is_collapsed=is_collapsed,
         changes=tuple(entry.original for entry in entries),
         is_helm_values=is_helm_values,
     )
 
 
+def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
+    """Return the object titles that occur with more than one API version."""
+    api_versions: dict[str, set[str]] = {}
+    for entry in entries:
+        api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
+    return {title for title, versions in api_versions.items() if len(versions) > 1}
+
+
 def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
-    """Return the heading of a diff. An ambiguous title also gets its API version."""
     change = original.change
     has_one_namespace = all(variant.namespace == change.namespace for variant in original.variants)
-    is_made = change.is_applied and not change.is_kept
-    parts = (
-        change.title if has_one_namespace else change.short_title,
-        f"({change.api_version})" if change.title in ambiguous_titles else "",
-        PAST_TENSE.get(change.action) if change.is_object and is_made else "",
-        f"({', '.join(change.tags)})" if change.tags else "",
-        "(context lines from one target)"
-        if any(v.diff != change.diff for v in original.variants)
-        else "",
-    )
+    takes_effect = change.is_applied and not change.is_kept
+
+    parts = [change.title if has_one_namespace else change.short_title]
+    if change.title in ambiguous_titles:
+        parts.append(f"({change.api_version})")
+    if change.is_object and takes_effect:
+        parts.append(PAST_TENSE.get(change.action, ""))
+    if change.tags:
+        parts.append(f"({', '.join(change.tags)})")
+    if any(variant.diff != change.diff for variant in original.variants):
+        parts.append("(context lines from one target)")
     return " ".join(filter(None, parts))
 
 
 def _format_notes(
     entries: Sequence[_RankedChange], ungrouped: Sequence[_RankedChange]
 ) -> Iterator[str]:
-    """Yield sentences about what a group's diff omits: similar objects, versions and hunks."""
+    """Yield sentences about the objects and version bumps that a group's diff omits."""
     first, *others = entries
-    lines_per_bump = Counter(first.collapsed.collapsed_lines)
-    for entry in others:
-        lines_per_bump.update(entry.collapsed.collapsed_lines)
-        lines_per_bump.update(
-            entry.collapsed.shown_lines if entry.collapsed.changes_only_versions else ()
-        )
     if others:
         names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
         ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
         count = format_count(len(others), "other object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _describe_outliers(first, ungrouped)
+
+    lines_per_bump = Counter(first.collapsed.collapsed_lines)
+    for entry in others:
+        lines_per_bump.update(entry.collapsed.collapsed_lines)
+        if entry.collapsed.changes_only_versions:  # its remaining hunks aren't shown either
+            lines_per_bump.update(entry.collapsed.shown_lines)
     yield from describe_version_bumps(lines_per_bump)
 
 
@@ -257,6 +312,7 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
     """
     if first.collapsed.changes_only_versions or get_impact(first.change) is Impact.SCHEMA:
         return
+
     key = first.change.kind, Action.MODIFY, first.target_names
     paths_by_object = {
         entry.change.short_title: entry.changed_paths
@@ -268,7 +324,7 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
 
 
 def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
-    """Return the start of a sentence that says what the grouped changes have in common."""
+    """Return the words that precede "in 4 other objects" in a note."""
     if entries[0].collapsed.changes_only_versions:
         return "Only versions change"
     keys = {_list_planned_lines(entry.change) or entry.content_key for entry in entries}
