@@ -1,4 +1,11 @@
 """Choose, rank and shorten the diffs of a report.
 
+    diff_groups.py     `group_diffs` ranks the diffs, and merges those of similar objects
+    versions.py        removes the hunks that only repeat a new version
+    hunks.py           filters and sorts hunks
+    lines.py           `format_diff_lines` truncates and highlights a diff for display
+    side_by_side.py    formats two texts in columns
+    context.py         recomputes stored diffs with more or fewer context lines
+
 Start reading at `diff_groups.py`.
 """

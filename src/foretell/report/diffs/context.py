@@ -1,6 +1,8 @@
 """Change the number of context lines in the diffs of a stored plan.
 
-Stored diffs have three context lines. Recomputing them requires each object before and after.
+Stored diffs have three context lines. Recomputing them requires the full old and new text of each
+object, which a report doesn't include. So callers fetch the results that `find_results_to_fetch`
+yields, and pass their changes to `with_context_lines`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -15,8 +17,8 @@ from foretell.text.diff.unified import diff_texts
 ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]
 """The changes of each result, including `before` and `after`."""
 
-NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
-"""Maps the old diffs of a result to its new diffs."""
+_NewDiffs = Mapping[tuple[str, ...], tuple[str, ...]]
+"""Maps the old diffs of a result to its new ones, so results with equal diffs share an entry."""
 
 
 def find_results_to_fetch(report: PlanReport) -> Iterator[ResultId]:
@@ -37,14 +39,13 @@ def with_context_lines(
     report: PlanReport, full_changes: ChangesByResult, context: int
 ) -> PlanReport:
     """Return the report with its diffs recomputed to have `context` lines around each change."""
-    new_diffs = {
-        _list_diffs(result): tuple(
-            _recompute_diff(change, context) for change in full_changes[result.id]
-        )
-        for target in report.targets
-        for result in target.results
-        if result.id in full_changes
-    }
+    new_diffs = {}
+    for target in report.targets:
+        for result in target.results:
+            if result.id in full_changes:
+                diffs = (_recompute_diff(change, context) for change in full_changes[result.id])
+                new_diffs[_list_diffs(result)] = tuple(diffs)
+
     targets = [_replace_diffs(target.target, new_diffs) for target in report.targets]
     return replace(report, targets=tuple(map(aggregate_target, targets)))
 
@@ -53,26 +54,22 @@ def _list_diffs(result: ResultState) -> tuple[str, ...]:
     return tuple(change.diff for change in result.resources)
 
 
-def _replace_diffs(target: TargetState, new_diffs: NewDiffs) -> TargetState:
-    invocations = tuple(
-        replace(
-            invocation,
-            results=tuple(
-                _replace_result_diffs(result, new_diffs) for result in invocation.results
-            ),
-        )
-        for invocation in target.invocations
-    )
-    return replace(target, invocations=invocations)
+def _replace_diffs(target: TargetState, new_diffs: _NewDiffs) -> TargetState:
+    invocations = []
+    for invocation in target.invocations:
+        results = tuple(_replace_result_diffs(result, new_diffs) for result in invocation.results)
+        invocations.append(replace(invocation, results=results))
+    return replace(target, invocations=tuple(invocations))
 
 
-def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultState:
+def _replace_result_diffs(result: ResultState, new_diffs: _NewDiffs) -> ResultState:
     """Return the result with the new diff of each changed object.
 
     `result.diff` is updated too, but only if it consists of the objects' diffs.
     """
     old = _list_diffs(result)
     new = new_diffs.get(old, old)
+    # Clear Terraform's `plan_text`, which reports would show in place of the new diff.
     resources = tuple(
         replace(change, diff=diff, plan_text="")
         for change, diff in zip(result.resources, new, strict=True)
@@ -83,13 +80,14 @@ def _replace_result_diffs(result: ResultState, new_diffs: NewDiffs) -> ResultSta
 
 def _recompute_diff(change: ResourceChange, context: int) -> str:
     """Recompute a unified diff with `context` unchanged lines. Keep any other kind of diff."""
-    header_lines = change.diff.split("\n", 2)
-    if not header_lines[0].startswith("--- ") or len(header_lines) < 3:
+    if not change.diff.startswith("--- ") or change.diff.count("\n") < 2:
         return change.diff
+
+    old_header, new_header, _ = change.diff.split("\n", 2)
     return diff_texts(
         change.before,
         change.after,
-        names=(header_lines[0].removeprefix("--- "), header_lines[1].removeprefix("+++ ")),
+        names=(old_header.removeprefix("--- "), new_header.removeprefix("+++ ")),
         context=context,
         fields=change.fields,
     ).text

@@ -16,9 +16,14 @@ from foretell.text.diff.matching import measure_common_ends
 MAX_LINE_LENGTH = 400
 """The maximum number of characters shown per line. The stored diff is complete."""
 _PREFIX_CHARS = 50
+"""How much of its beginning a shortened line keeps."""
 _CONTEXT_CHARS = 40
+"""How much a shortened line keeps on each side of the change."""
 _SIGN = re.compile(r"( +)([-+~])(?= )")
 _HEREDOC = re.compile(r'( +(?:[-+~] )?)(?:(?:[\w-]+|"(?:[^"\\]|\\.)*") = )?<<-EOT')
+"""Matches Terraform's `  ~ policy = <<-EOT`. Group 1 ends in the column of the closing `EOT`."""
+_HEREDOC_SIGN_INDENT = 2
+"""In a heredoc, Terraform puts signs this many columns to the right of the closing `EOT`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,15 +56,24 @@ def list_diff_lines(diff: str) -> list[DiffLine]:
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     """Return at most `limit` lines of a diff: the first hunks that fit completely.
 
-    If even the first hunk is too long, it's cut. Where `+` lines replace `-` lines, keeping only
-    the `-` lines would look like a deletion. So the result keeps some lines of each kind, or drops
-    the whole replacement.
+    If even the first hunk is too long, it's cut.
     """
     if len(lines) <= limit:
         return lines
+
     hunk_starts = [index for index, line in enumerate(lines[: limit + 1]) if line.startswith("@@ ")]
     if len(hunk_starts) > 1:
         return lines[: hunk_starts[-1]]
+    return _truncate_hunk(lines, limit)
+
+
+def _truncate_hunk(lines: list[str], limit: int) -> list[str]:
+    """Cut a hunk to at most `limit` lines, without making a replacement look like a deletion.
+
+    >>> _truncate_hunk(["-a: 1", "-b: 1", "+a: 2", "+b: 2"], limit=2)
+    ['-a: 1', '+a: 2']
+    """
+    # Find the run of changed lines in which the cut falls.
     start = limit
     while start and lines[start - 1].startswith(("-", "+")):
         start -= 1
@@ -67,11 +81,15 @@ def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     added = _take_lines_with_sign(lines, start + len(removed), "+")
     if not (removed and added):
         return lines[:limit]
+
     lines_left = limit - start
-    if lines_left < 2:
+    if lines_left < 2:  # no room for both a `-` and a `+` line
         return lines[:start]
+
+    # Each sign gets half of the room, plus any that the other doesn't need.
     removed = removed[: max(lines_left // 2, lines_left - len(added))]
-    return [*lines[:start], *removed, *added[: lines_left - len(removed)]]
+    added = added[: lines_left - len(removed)]
+    return [*lines[:start], *removed, *added]
 
 
 def _split_lines_after_header(diff: str) -> list[str]:
@@ -85,16 +103,21 @@ def move_signs_to_first_column(text: str) -> str:
     Terraform writes these signs after the indentation. `~` is also replaced by `!`. In a heredoc,
     the text itself can start with `-` or `+`, as in a YAML list, so only a sign in the column that
     Terraform uses is moved. A unified diff is returned unchanged.
+
+    >>> move_signs_to_first_column("  ~ size = 1 -> 2")
+    '!   size = 1 -> 2'
     """
     if text.startswith(("--- ", "@@ ")):
         return text
+
     lines = text.split("\n")
     heredoc_column = None  # the column of the current heredoc's closing `EOT`
     for index, line in enumerate(lines):
         if match := _SIGN.match(line):
             indent, sign = match.groups()
-            if heredoc_column is None or len(indent) == heredoc_column + 2:
+            if heredoc_column is None or len(indent) == heredoc_column + _HEREDOC_SIGN_INDENT:
                 lines[index] = sign.replace("~", "!") + indent + line[match.end() :]
+
         if heredoc_column is None:
             opening = _HEREDOC.match(line)
             heredoc_column = opening.end(1) if opening else None
@@ -134,32 +157,40 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
 
 def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
     """Yield the removed lines, then the added ones, each with its changed characters marked."""
-    old_spans, new_spans = [range(0)] * len(removed), [range(0)] * len(added)
+    old_ranges = [range(0)] * len(removed)
+    new_ranges = [range(0)] * len(added)
     if removed and added:
-        for i, j in pair_changed_lines(
-            [line[1:] for line in removed], [line[1:] for line in added]
-        ):
-            if i is not None and j is not None:
-                # A space replaces the sign, so that the offsets match the original lines.
-                old_line, new_line = f" {removed[i][1:]}", f" {added[j][1:]}"
-                old_spans[i], new_spans[j] = find_changed_ranges(old_line, new_line)
-    yield from map(DiffLine, removed, old_spans)
-    yield from map(DiffLine, added, new_spans)
+        old_texts = [line[1:] for line in removed]
+        new_texts = [line[1:] for line in added]
+        for old_index, new_index in pair_changed_lines(old_texts, new_texts):
+            if old_index is None or new_index is None:
+                continue
+            # A space replaces the sign, so that the offsets match the original lines.
+            old_ranges[old_index], new_ranges[new_index] = find_changed_ranges(
+                f" {old_texts[old_index]}", f" {new_texts[new_index]}"
+            )
+
+    yield from map(DiffLine, removed, old_ranges)
+    yield from map(DiffLine, added, new_ranges)
 
 
 def _shorten_line(line: DiffLine) -> DiffLine:
     """Shorten a long line to its beginning and the text around the change."""
-    text, changed = line.text, line.changed
+    text = line.text
+    changed = line.changed
     if len(text) <= MAX_LINE_LENGTH:
         return line
+
     start = max(changed.start - _CONTEXT_CHARS, 0)
     prefix = f"{text[:_PREFIX_CHARS]} … " if start > _PREFIX_CHARS else text[:start]
     stop = start + MAX_LINE_LENGTH - len(prefix)
-    if changed.stop:
+    if changed.stop:  # 0 if the line has no counterpart to compare with
         stop = min(stop, changed.stop + _CONTEXT_CHARS)
+    suffix = " …" if stop < len(text) else ""
+
     offset = len(prefix) - start
     highlight = range(changed.start + offset, min(changed.stop, stop) + offset)
-    return DiffLine(f"{prefix}{text[start:stop]}{' …' if stop < len(text) else ''}", highlight)
+    return DiffLine(prefix + text[start:stop] + suffix, highlight)
 
 
 def pair_changed_lines(
@@ -169,6 +200,9 @@ def pair_changed_lines(
 
     If a line has no partner, the other index is None. Lines are paired by the text before the first
     colon, because manifests are mostly `key: value`.
+
+    >>> list(pair_changed_lines(["a: 1", "b: 1"], ["b: 2"]))
+    [(0, None), (1, 0)]
     """
     old_keys = [line.partition(":")[0] for line in removed]
     new_keys = [line.partition(":")[0] for line in added]

@@ -2,6 +2,10 @@
 
 Manifests are mostly `key: value` lines, so a removed line is shown next to the added line with the
 same key. Long lines are wrapped, not cut.
+
+    kind: Deployment      kind: Deployment
+    paused: true        <
+    replicas: 2         | replicas: 3
 """
 
 import unicodedata
@@ -18,7 +22,7 @@ MIN_WIDTH = 24
 """The minimum readable width. A narrower terminal wraps the lines itself."""
 
 _TAB_WIDTH = 4
-_GUTTER_WIDTH = 3
+_GUTTER_WIDTH = len(" | ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +53,13 @@ class LinePair:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """How to lay out both sides in `width` columns, with `context` unchanged lines around a change.
+    """The options of a side-by-side diff.
 
-    `escape` replaces the control characters in a line with visible text.
+    Attributes:
+        width: The terminal columns for both sides together.
+        context: The number of unchanged lines around each change.
+        numbered: Whether to show line numbers.
+        escape: Replaces the control characters in a line with visible text.
     """
 
     width: int = 160
@@ -66,31 +74,40 @@ class _Line:
     text: str
 
 
+@dataclass(frozen=True, slots=True)
+class _Omission:
+    line_count: int
+
+
 _Pair = tuple[_Line | None, _Line | None]
 
 
-def format_side_by_side(before: str, after: str, layout: Layout) -> Iterator[LinePair]:
+def format_side_by_side(old_text: str, new_text: str, layout: Layout) -> Iterator[LinePair]:
     """Yield the changed lines with their context, and a row with `⋯` for lines left out.
 
     The same lines count as changed as in the unified diff from `diff_texts`.
     """
-    old, new = split_lines(before), split_lines(after)
+    old = split_lines(old_text)
+    new = split_lines(new_text)
     builder = _RowBuilder(layout, max(len(old), len(new)))
+
     for block in _omit_unchanged_lines(list(compare_lines(old, new)), layout.context):
-        if isinstance(block, int):
-            yield builder.make_omission_row(block)
+        if isinstance(block, _Omission):
+            yield builder.make_omission_row(block.line_count)
             continue
         for pair in _pair_lines(block, old, new):
             yield from builder.make_rows(pair, equal=block.equal)
 
 
-def _omit_unchanged_lines(blocks: Sequence[Block], context: int) -> Iterator[Block | int]:
+def _omit_unchanged_lines(blocks: Sequence[Block], context: int) -> Iterator[Block | _Omission]:
     """Yield the blocks, keeping only `context` unchanged lines before and after each change.
 
-    Where lines are omitted, yield the number of those lines.
+    A block is a run of equal or changed lines. `current` has their indexes in the old text, and
+    `proposed` in the new one.
     """
     if all(block.equal for block in blocks):
         return
+
     for index, block in enumerate(blocks):
         leading = context if block.equal and index > 0 else 0
         trailing = context if block.equal and index < len(blocks) - 1 else 0
@@ -98,9 +115,10 @@ def _omit_unchanged_lines(blocks: Sequence[Block], context: int) -> Iterator[Blo
         if not block.equal or length <= leading + trailing:
             yield block
             continue
+
         if leading:
             yield replace(block, current=block.current[:leading], proposed=block.proposed[:leading])
-        yield length - leading - trailing
+        yield _Omission(length - leading - trailing)
         if trailing:
             yield replace(
                 block, current=block.current[-trailing:], proposed=block.proposed[-trailing:]
@@ -114,6 +132,7 @@ def _pair_lines(block: Block, old: Sequence[str], new: Sequence[str]) -> Iterato
     if block.equal:
         yield from zip(left, right, strict=True)
         return
+
     for i, j in pair_changed_lines([line.text for line in left], [line.text for line in right]):
         yield None if i is None else left[i], None if j is None else right[j]
 
@@ -137,7 +156,9 @@ class _RowBuilder:
     def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[LinePair]:
         """Yield the row for a left and a right line, or several rows if either line wraps."""
         left, right = pair
-        left_text, right_text = self._prepare_text(left), self._prepare_text(right)
+        left_text = self._prepare_text(left)
+        right_text = self._prepare_text(right)
+
         left_range = right_range = range(0)
         if equal:
             mark = " "
@@ -146,6 +167,7 @@ class _RowBuilder:
             left_range, right_range = find_changed_ranges(left_text, right_text)
         else:
             mark = "<" if left else ">"
+
         left_cells = self._make_cells(left, left_text, left_range)
         right_cells = self._make_cells(right, right_text, right_range)
         empty = PaddedLine(self._pad("", ""))
@@ -161,10 +183,11 @@ class _RowBuilder:
         line_number = "" if line is None else str(line.number)
         offset = 0
         for piece in _wrap_text(text, self._width):
+            # Clip the highlight to this piece, and shift it past the line number.
             begin = self._prefix_width + min(max(changed.start - offset, 0), len(piece))
             end = self._prefix_width + min(max(changed.stop - offset, 0), len(piece))
             yield PaddedLine(self._pad(line_number, piece), range(begin, end))
-            line_number = ""
+            line_number = ""  # only the first piece is numbered
             offset += len(piece)
 
     def _pad(self, number: str, text: str) -> str:
@@ -175,12 +198,14 @@ class _RowBuilder:
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:
     """Split the text into pieces of at most `width` columns. Empty text yields one empty piece."""
-    start, piece_width = 0, 0
+    start = 0
+    piece_width = 0
     for index, character in enumerate(text):
         character_width = measure_display_width(character)
         if piece_width + character_width > width and index > start:
             yield text[start:index]
-            start, piece_width = index, 0
+            start = index
+            piece_width = 0
         piece_width += character_width
     yield text[start:]
 
