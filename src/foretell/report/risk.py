@@ -1,8 +1,17 @@
-"""Sum up the report of a commit in one word, by which a workflow may merge it.
+"""Rate a commit in one word, which a workflow can use to merge it automatically.
 
-People merge `none` and `routine` unseen, and the author of the change may be hostile. So this
-module lists what is harmless, and everything else needs review. It evaluates the objects. The
-agents evaluate the templates and values behind them: see `Evidence.is_fully_shown`.
+    blocked    there is an error, or a mandatory rule denies the change
+    unknown    some effect of the change couldn't be determined
+    review     anything that is neither `routine` nor `none`
+    routine    images and charts only get minor updates, such as 1.3.10 → 1.3.11
+    none       only documentation changes, or the same objects are rendered
+
+Each changed file and each affected target (a cluster, application or Terraform stack) is rated, and
+the worst rating wins. docs/guides/updates.md has the rules for users.
+
+People merge `none` and `routine` unseen, and the author may be hostile. So the checks are allow
+lists, and everything else needs review. This module checks the rendered objects. The templates and
+values behind them are checked during rendering, which sets `Evidence.is_fully_shown`.
 """
 
 import re
@@ -26,56 +35,82 @@ _DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)L
 _DEPLOYMENT_INPUT = re.compile(
     r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|jsonnet|libsonnet|env|helmignore)|/NOTES\.txt)\Z"
 )
-"""A chart reads all files in its directory, but a script there may also run elsewhere."""
+"""File types that are only rendered. A script in a chart's directory may also run elsewhere."""
 
 
 def assess_risk(report: CommitReport) -> Risk:
-    """Return the worst risk that fits."""
-    if report.choose_exit_code(allow_empty=True):
+    """Return the worst risk among the commit's files and targets."""
+    if report.choose_exit_code(allow_empty=True) != 0:
         return Risk.BLOCKED
+
     targets = select_affected(report.targets)
     risks = {*map(_assess_file, report.files), *map(_assess_target, targets)}
-    if not report.is_whole:
+    if not report.is_whole:  # some deployments weren't planned
         risks.add(Risk.UNKNOWN)
     if not report.lists_files:  # the commit may also change a workflow or source code
         risks.add(Risk.REVIEW)
-    if report.inventory_changes or not _change_only_versions(targets):
+    if report.inventory_changes or not _has_only_minor_updates(targets):
         risks.add(Risk.REVIEW)
+
+    # `Risk` lists the worst first.
     return next((risk for risk in Risk if risk in risks), Risk.NONE)
 
 
 def _assess_file(file: ChangedFile) -> Risk:
     if file.coverage in (Coverage.NOT_COVERED, Coverage.OTHER_DEPLOYMENT):
         return Risk.UNKNOWN
+
     is_input = file.is_only_input and _DEPLOYMENT_INPUT.search(file.path)
     is_harmless = is_input or _DOCUMENTATION.search(file.path)
     return Risk.NONE if is_harmless and not _HIDDEN.search(file.path) else Risk.REVIEW
 
 
 def _assess_target(rollup: TargetRollup) -> Risk:
-    """Return a target's risk, provided that its changed fields are only versions."""
-    invocations = [
-        agent.invocation for agent in rollup.agents if agent.invocation.evidence.is_affected
-    ]
-    states = [agent.has_changes for agent in rollup.agents]
-    states += [rollup.has_changes, *(result.has_changes for result in rollup.results)]
-    if None in states or is_unknown(rollup.diagnostics):
+    """Rate a target, except for its field values, which `_has_only_minor_updates` checks."""
+    if _has_unknown_changes(rollup):
         return Risk.UNKNOWN
-    if (
-        rollup.target.change
-        or rollup.assumptions
-        or not all(invocation.evidence.is_fully_shown for invocation in invocations)
-        or not all(map(_is_plain_fetch, _list_remotes(rollup)))
-        or any(verdict.status is not VerdictStatus.PASSED for verdict in rollup.verdicts)
-        or not all(map(_is_routine, rollup.findings))
-        or any(change.is_suppressed or _may_appear(change) for change in rollup.resources)
-        or any(result.suppressed for result in rollup.results)
-    ):
+
+    is_added_or_removed = bool(rollup.target.change)
+    if is_added_or_removed or _may_hide_changes(rollup) or not _passes_checks(rollup):
         return Risk.REVIEW
+    if not all(map(_is_pinned_minor_update, _list_remotes(rollup))):
+        return Risk.REVIEW
+
     changes = _list_changes(rollup)
-    if not (changes or rollup.has_changes):
-        return Risk.NONE
-    return Risk.ROUTINE if changes and all(map(_is_plain_update, changes)) else Risk.REVIEW
+    if not changes:
+        return Risk.REVIEW if rollup.has_changes else Risk.NONE
+    return Risk.ROUTINE if all(map(_is_plain_update, changes)) else Risk.REVIEW
+
+
+def _has_unknown_changes(rollup: TargetRollup) -> bool:
+    return (
+        rollup.has_changes is None
+        or any(agent.has_changes is None for agent in rollup.agents)
+        or any(result.has_changes is None for result in rollup.results)
+        or is_unknown(rollup.diagnostics)
+    )
+
+
+def _may_hide_changes(rollup: TargetRollup) -> bool:
+    """Return whether deploying the target could change more than its diffs show."""
+    if rollup.assumptions:  # it was rendered with guessed settings
+        return True
+
+    for agent in rollup.agents:
+        evidence = agent.invocation.evidence
+        if evidence.is_affected and not evidence.is_fully_shown:
+            return True
+
+    if any(result.suppressed for result in rollup.results):  # hidden by an ignore rule
+        return True
+    return any(
+        change.is_suppressed or _is_rendered_at_random(change) for change in rollup.resources
+    )
+
+
+def _passes_checks(rollup: TargetRollup) -> bool:
+    passes_rules = all(verdict.status is VerdictStatus.PASSED for verdict in rollup.verdicts)
+    return passes_rules and all(map(_is_routine, rollup.findings))
 
 
 def _is_routine(finding: Finding) -> bool:
@@ -84,44 +119,47 @@ def _is_routine(finding: Finding) -> bool:
 
 
 def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the changed objects. What a deployer doesn't apply now, it may apply later."""
+    """Return the changed objects, even suspended ones, which Flux or Argo CD may apply later."""
     return [change for change in rollup.resources if change.action is not Action.NO_OP]
 
 
 def _list_remotes(rollup: TargetRollup) -> list[RemoteChange]:
+    """Return the remote charts and repositories that the target fetches at a new version."""
     return [change for agent in rollup.agents for change in agent.invocation.evidence.remotes]
 
 
-def _is_plain_fetch(change: RemoteChange) -> bool:
-    if change.before is None or change.can_move:
+def _is_pinned_minor_update(change: RemoteChange) -> bool:
+    if change.before is None or change.can_move:  # a new URL, or a range, tag or branch
         return False
     return is_minor_update(change.before, change.after)
 
 
-def _may_appear(change: ResourceChange) -> bool:
-    """Return whether it's an object that only some renders of a random template have."""
+def _is_rendered_at_random(change: ResourceChange) -> bool:
+    """Return whether a nondeterministic template produces the object in only some renders."""
     return change.action is Action.NO_OP and bool(change.diff) and not change.fields
 
 
 def _is_plain_update(change: ResourceChange) -> bool:
-    is_recreated = change.effect is Effect.RECREATED or bool(change.immutable_fields)
-    return (
-        change.action is Action.MODIFY
-        and bool(change.fields)
-        and change.impact is not Impact.ACCESS
-        and (bool(change.hook_phases) or not is_recreated)
-    )
+    """Return whether known fields change, without affecting access or recreating the object."""
+    if change.action is not Action.MODIFY or not change.fields:
+        return False
+    if change.impact is Impact.ACCESS:
+        return False
+    if change.hook_phases:  # a hook is created anew for each run anyway
+        return True
+    return change.effect is not Effect.RECREATED and not change.immutable_fields
 
 
-def _change_only_versions(targets: Sequence[TargetRollup]) -> bool:
-    """Return whether each changed field is a minor update, or a listed copy of one.
+def _has_only_minor_updates(targets: Sequence[TargetRollup]) -> bool:
+    """Return whether each changed field is a minor update, or repeats one as a label does.
 
     The targets count together, because an application's version is often set in its parent.
     """
     changes = [change for rollup in targets for change in _list_changes(rollup)]
     remotes = (remote for rollup in targets for remote in _list_remotes(rollup))
-    fetched = [(item.before, item.after) for item in remotes if item.before is not None]
+    fetched = [(remote.before, remote.after) for remote in remotes if remote.before is not None]
     versions = NewVersions(changes, fetched)
+
     for change in changes:
         for field in change.fields:
             if not versions.explain(change, field) or _is_masked(field):
