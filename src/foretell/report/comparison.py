@@ -1,4 +1,8 @@
-"""A report on one unnamed target, for `foretell diff`."""
+"""Build the report of `foretell diff`, which compares two sets of manifests.
+
+The rest of the report code works on the targets of a plan, such as clusters. A comparison has no
+plan, so `make_unnamed_target` wraps its result in a placeholder target with empty names and ids.
+"""
 
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
@@ -28,7 +32,12 @@ from foretell.text.wording import format_count
 
 @dataclass(frozen=True)
 class TargetReport:
-    """A report on one unnamed target. Its summary, rows and diffs are computed as in a plan."""
+    """A report on one unnamed target. Its summary, rows and diffs are computed as in a plan.
+
+    Attributes:
+        unknown_objects: The number of objects whose changes couldn't be determined.
+        deletes_everything: Whether the new manifests are empty, so that all objects are deleted.
+    """
 
     target: TargetRollup
     warnings: tuple[str, ...] = ()
@@ -49,7 +58,7 @@ class TargetReport:
 
     @property
     def headline(self) -> str:
-        """Return the text of the Changes column, with the number of changed lines."""
+        """Summarize the changes in one line, with the number of added and removed lines."""
         lines = self.summary.line_changes
         suffix = f" (+{lines.additions} -{lines.deletions} lines)" if self.summary.changed else ""
         return describe_changes(self.target) + suffix
@@ -79,12 +88,16 @@ class TargetReport:
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
         counts = asdict(self.summary.resource_changes)
-        del counts["unapplied"]  # only a deployer can withhold a change
+        del counts[
+            "unapplied"
+        ]  # only applies to plans, where Flux or Argo CD can withhold a change
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,
             "images": list(count_images(self.groups)),
-            "changes": [make_change_document(item, full=full) for item in self.target.resources],
+            "changes": [
+                make_change_document(change, full=full) for change in self.target.resources
+            ],
             "summary": {
                 **counts,
                 **asdict(self.summary.line_changes),
@@ -105,7 +118,13 @@ def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
 
 def make_unnamed_target(result: ResultState) -> TargetRollup:
     """Wrap a result in a target, so that the code for plan reports can show it."""
-    agent = AgentRef(AgentId(""), "", "")
+    invocation = InvocationState(
+        id=InvocationId(""),
+        agent=AgentRef(AgentId(""), name="", type=""),
+        status=Status.COMPLETED,
+        results=(result,),
+        verdicts=evaluate_findings([result]),
+    )
     target = TargetState(
         id=TargetId(""),
         environment_id=EnvironmentId(""),
@@ -113,14 +132,6 @@ def make_unnamed_target(result: ResultState) -> TargetRollup:
         resource_id=ResourceId(""),
         resource_name="",
         resource_identifier="",
-        invocations=(
-            InvocationState(
-                InvocationId(""),
-                agent,
-                Status.COMPLETED,
-                results=(result,),
-                verdicts=evaluate_findings([result]),
-            ),
-        ),
+        invocations=(invocation,),
     )
     return aggregate_target(target)

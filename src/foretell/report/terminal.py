@@ -1,4 +1,8 @@
-"""Print reports, tables and diffs in a terminal."""
+"""Print reports, tables and diffs in a terminal.
+
+`ReportLayout` chooses the content of a report, and this module only orders and styles it. Pass all
+text from a repository through `escape_invisible`, so that it can't inject terminal escape codes.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
@@ -7,7 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from foretell.model.commit import CommitReport
+from foretell.model.commit import CommitReport, InventorySuggestions
 from foretell.model.finding import Severity
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.counts import count_charts
@@ -25,7 +29,7 @@ from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import format_count
 
-R = TypeVar("R")
+Row = TypeVar("Row")
 MAX_DIFF_LINES = 500
 """The maximum number of lines per diff that `--output table` prints."""
 PIPE_WIDTH = 160
@@ -47,7 +51,7 @@ _STYLE_BY_STATUS = {
     "warning": "yellow",
     "note": "dim",
 }
-_LINE_STYLES = {"@": "cyan", "+": "green", "-": "red", "!": "yellow"}
+_STYLE_BY_DIFF_SIGN = {"@": "cyan", "+": "green", "-": "red", "!": "yellow"}
 
 
 def make_console(*, stderr: bool = False) -> Console:
@@ -61,31 +65,40 @@ def make_console(*, stderr: bool = False) -> Console:
 def print_report(console: Console, report: CommitReport) -> None:
     """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
     layout = ReportLayout(report)
-    print_diffs(console, layout.diffs, "json")
-    deleted = layout.list_deleted_with_application()
-    _print_list(console, "Deleted with the application:", deleted)
+    print_diffs(console, layout.diffs, untruncated_format="json")
+    _print_list(console, "Deleted with the application:", layout.list_deleted_with_application())
     _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
-    if suggestions := report.suggestions:
-        console.print(
-            Text(f"\nCorrect this suggestion, and add it to {suggestions.path}:\n", style="dim")
-        )
-        for line in suggestions.text.split("\n"):
-            console.print(Text(escape_invisible(line)), soft_wrap=True)
+    if report.suggestions:
+        _print_suggestions(console, report.suggestions)
     _print_approvals(console, list_approvals(layout.targets))
+
+    _print_headline(console, layout)
+    if layout.alerts:
+        console.print()
+        _print_finding_lines(console, layout.alerts)
+    _print_changes(console, layout)
+    _print_finding_lines(console, layout.undeployed_notes)
+
+    console.print(Text(f"\n{escape_invisible(layout.format_footer())}", style="dim"))
+    for plan in report.plans:
+        if plan.url:
+            console.print(Text(f"In a browser: {plan.url}"))
+
+
+def _print_suggestions(console: Console, suggestions: InventorySuggestions) -> None:
+    heading = f"\nCorrect this suggestion, and add it to {suggestions.path}:\n"
+    console.print(Text(heading, style="dim"))
+    for line in suggestions.text.split("\n"):
+        console.print(Text(escape_invisible(line)), soft_wrap=True)
+
+
+def _print_headline(console: Console, layout: ReportLayout) -> None:
     style = f"bold {_STYLE_BY_STATUS.get(layout.headline.status, 'red')}"
     console.print()
     _print_wrapped(console, Text(escape_invisible(layout.headline.text), style=style))
-    if not (report.plans or report.ambiguities):
+    if not (layout.report.plans or layout.report.ambiguities):
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
-    if layout.alerts:
-        console.print()
-        _print_lines(console, layout.alerts)
-    _print_changes(console, layout)
-    _print_lines(console, layout.undeployed_notes)
-    console.print(Text(f"\n{escape_invisible(layout.format_footer())}", style="dim"))
-    for url in filter(None, (plan.url for plan in report.plans)):
-        console.print(Text(f"In a browser: {url}"))
 
 
 def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
@@ -96,14 +109,17 @@ def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
 
 
 def _print_changes(console: Console, layout: ReportLayout) -> None:
+    """Print the changes as sentences, or as a table if they differ between clusters or stacks."""
     sentences = layout.list_effects(lists_changes=True)
     rows = layout.changes[:MAX_ITEMS]
     if not layout.has_table:
         sentences += (f"{row.sentence}." for row in rows)
+
     if sentences:
         console.print()
     for sentence in sentences:
         _print_wrapped(console, Text(escape_invisible(sentence)))
+
     if layout.has_table:
         console.print()
         print_table(console, CHANGE_AND_DESTINATION_COLUMNS, rows)
@@ -113,19 +129,20 @@ def _print_changes(console: Console, layout: ReportLayout) -> None:
 
 def _print_wrapped(console: Console, text: Text) -> None:
     """Wrap at words in a terminal. In a pipe, a message stays on one line for `grep`."""
-    for line in text.wrap(console, console.width) if console.is_terminal else [text]:
+    lines = text.wrap(console, console.width) if console.is_terminal else [text]
+    for line in lines:
         line.rstrip()
         console.print(line)
 
 
 def print_findings(console: Console, lines: Sequence[FindingLine]) -> None:
     """Print the findings, followed by an empty line if there are any."""
-    _print_lines(console, lines)
+    _print_finding_lines(console, lines)
     if lines:
         console.print()
 
 
-def _print_lines(console: Console, lines: Sequence[FindingLine]) -> None:
+def _print_finding_lines(console: Console, lines: Sequence[FindingLine]) -> None:
     for line in lines:
         style = "" if line.severity is Severity.NOTE else _STYLE_BY_STATUS[line.tone]
         text = Text(escape_invisible(str(line)), style=style)
@@ -149,13 +166,15 @@ def print_highlights(console: Console, groups: Sequence[ChangeGroup]) -> None:
         console.print(Text("".join(f"  {escape_invisible(str(item))}\n" for item in items)))
 
 
-def print_table(console: Console, columns: Sequence[Column[R]], rows: Iterable[R]) -> None:
+def print_table(console: Console, columns: Sequence[Column[Row]], rows: Iterable[Row]) -> None:
     """Print the rows as a table without borders."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
         table.add_column(column.title, overflow="fold")
     for row in rows:
         table.add_row(*(_format_cell(column.cell(row)) for column in columns))
+
+    # Printing the table directly would leave the padding of the last column as trailing spaces.
     for segments in console.render_lines(table, pad=False):
         line = Text.assemble(*((segment.text, segment.style or "") for segment in segments))
         line.rstrip()
@@ -175,32 +194,35 @@ def print_diffs(console: Console, groups: Sequence[DiffGroup], untruncated_forma
     Wherever lines are left out, a hint suggests `--output <untruncated_format>`.
     """
     for group in groups:
-        if group.is_helm_values:
-            continue
-        title = Text(f"\n{escape_invisible(group.title)}", style="bold underline")
-        console.print(title)
-        # A diff that is cut keeps its most dangerous hunks first.
-        is_cut = group.diff.count("\n") > MAX_DIFF_LINES
-        diff = group.diff if is_cut else sort_hunks_by_line(group.diff)
-        lines, omitted = format_diff_lines(diff, 0 if group.is_collapsed else MAX_DIFF_LINES)
-        for line in lines:
-            console.print(_format_line(line))
-        if group.is_collapsed:
-            hint = (
-                f"{format_count(omitted, 'line')} folded; --output {untruncated_format} shows all"
-            )
-            console.print(Text(hint, style="dim"))
-        else:
-            print_omitted_line_count(console, omitted, untruncated_format)
-        if group.note:
-            console.print(Text(escape_invisible(group.note), style="bold"))
+        if not group.is_helm_values:
+            _print_diff(console, group, untruncated_format)
+
     if any(group.is_helm_values for group in groups):
         note = f"The Helm values change too; --output {untruncated_format} shows them"
         console.print(Text(f"\n{note}", style="dim"))
 
 
+def _print_diff(console: Console, group: DiffGroup, untruncated_format: str) -> None:
+    console.print(Text(f"\n{escape_invisible(group.title)}", style="bold underline"))
+
+    # The hunks are sorted by risk. Restore the file's order, unless the end will be cut off.
+    is_cut = group.diff.count("\n") > MAX_DIFF_LINES
+    diff = group.diff if is_cut else sort_hunks_by_line(group.diff)
+    lines, omitted = format_diff_lines(diff, limit=0 if group.is_collapsed else MAX_DIFF_LINES)
+    for line in lines:
+        console.print(_format_line(line))
+
+    if group.is_collapsed:
+        hint = f"{format_count(omitted, 'line')} folded; --output {untruncated_format} shows all"
+        console.print(Text(hint, style="dim"))
+    else:
+        print_omitted_line_count(console, omitted, untruncated_format)
+    if group.note:
+        console.print(Text(escape_invisible(group.note), style="bold"))
+
+
 def _format_line(line: DiffLine) -> Text:
-    text = Text(escape_invisible(line.text), style=_LINE_STYLES.get(line.text[:1], ""))
+    text = Text(escape_invisible(line.text), style=_STYLE_BY_DIFF_SIGN.get(line.text[:1], ""))
     # `line.changed` has offsets into the unescaped text, so they're wrong if anything was escaped.
     if line.changed and text.plain == line.text:
         text.stylize("reverse", line.changed.start, line.changed.stop)
