@@ -314,6 +314,7 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         for result in rollup.deciding_results
         if result.has_changes is not False
     )
+
     verdicts = tuple(
         (
             verdict.policy,
@@ -325,6 +326,7 @@ def _make_status_key(rollup: TargetRollup) -> tuple[object, ...]:
         for verdict in rollup.verdicts
         if verdict.status is not VerdictStatus.PASSED
     )
+
     breaks = tuple(
         finding.message for finding in rollup.findings if finding.severity is Severity.BREAKS
     )
