@@ -17,7 +17,7 @@ from foretell.model.summary import Conclusion
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import name_version, read_local_change
 from foretell.planning.planner import Planner
-from foretell.report.document import encode, make_commit_document
+from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.quiet import LIBRARY_LOG, keep_quiet

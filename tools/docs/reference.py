@@ -31,7 +31,7 @@ from foretell.inventory.load.schema import InventoryModel
 from foretell.model.diagnostic import ASSUMPTIONS, INFORMATIONAL
 from foretell.model.finding import Check
 from foretell.reasons import Reason
-from foretell.report.document import CommitDocument
+from foretell.report.document.schema import CommitDocument
 from foretell.system.settings import PREFIX, Settings
 from foretell.text.durations import format_duration
 

@@ -26,7 +26,8 @@ from foretell.errors import (
 from foretell.model.commit import CommitReport
 from foretell.model.plan import InvocationId, PlanId, ResultId
 from foretell.model.result import ResourceChange
-from foretell.report.document import DiffMode, read_changes, read_commit_report
+from foretell.report.document.decoding import read_changes, read_commit_report
+from foretell.report.document.schema import DiffMode
 from foretell.system.http import HttpClient, HttpOptions, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)

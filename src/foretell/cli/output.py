@@ -14,7 +14,7 @@ def write_report(report: CommitReport, output: Output) -> None:
     # Each format is imported only when it's needed, because the imports are slow.
     match output:
         case Output.JSON:
-            from foretell.report.document import make_commit_document
+            from foretell.report.document.encoding import make_commit_document
 
             write_json(make_commit_document(report))
         case Output.MARKDOWN:
@@ -34,7 +34,7 @@ def write_stored_plan(report: CommitReport, output: Output) -> None:
     (plan,) = report.plans
     match output:
         case Output.JSON:
-            from foretell.report.document import encode_report
+            from foretell.report.document.encoding import encode_report
 
             write(escape_invisible(encode_report(plan, commit=report).decode()))
         case Output.MARKDOWN if not report.lists_files:
@@ -47,7 +47,7 @@ def write_stored_plan(report: CommitReport, output: Output) -> None:
 
 def write_json(document: Any) -> None:
     """Write a JSON document to standard output, with invisible characters escaped."""
-    from foretell.report.document import encode
+    from foretell.report.document.encoding import encode
 
     write(escape_invisible(encode(document).decode()))
 

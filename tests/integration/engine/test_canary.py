@@ -9,7 +9,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.context import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.result import Outcome, Pending, Status
-from foretell.report.document import encode_report
+from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment
 from foretell.server.store.queue.driver import PostgresQueue

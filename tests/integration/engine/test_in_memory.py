@@ -38,7 +38,7 @@ from foretell.model.result import (
 from foretell.model.rollup import InvocationState, ResultState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict
-from foretell.report.document import encode_report
+from foretell.report.document.encoding import encode_report
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator

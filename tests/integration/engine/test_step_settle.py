@@ -12,7 +12,8 @@ from foretell.engine.store.rows import Step
 from foretell.errors import Unavailable
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
 from foretell.model.result import Status
-from foretell.report.document import encode_report, read_report
+from foretell.report.document.decoding import read_report
+from foretell.report.document.encoding import encode_report
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.model.inventory import PolicyRule
 from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, choose_exit_code
-from foretell.report.document import encode_report
+from foretell.report.document.encoding import encode_report
 from foretell.report.markdown.comment import format_comment
 from tests.support.policy.harness import KINDS, PolicyHarness, make_policy
 

@@ -41,7 +41,7 @@ from foretell.model.result import Done, Kind, KindResult, Outcome
 from foretell.model.roles import Role
 from foretell.model.summary import PlanReport
 from foretell.policy.validator import Validator
-from foretell.report.document import read_report
+from foretell.report.document.decoding import read_report
 from foretell.server.api.app import create_app
 from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token

@@ -8,7 +8,7 @@ import pytest
 from foretell.model.commit import CommitReport
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.verdict import Verdict, VerdictStatus
-from foretell.report.document import encode_report
+from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from tests.support.report.commits import APPROVAL, make_approved_report

@@ -16,7 +16,8 @@ from foretell.model.result import Evidence, Status
 from foretell.model.rollup import ResultState
 from foretell.model.summary import Conclusion, format_target_name
 from foretell.report.changes.change_groups import group_by_changes
-from foretell.report.document import encode_report, read_report
+from foretell.report.document.decoding import read_report
+from foretell.report.document.encoding import encode_report
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames

@@ -16,7 +16,9 @@ from foretell.model.result import Status
 from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
-from foretell.report.document import DiffMode, encode, encode_report, read_report
+from foretell.report.document.decoding import read_report
+from foretell.report.document.encoding import encode, encode_report
+from foretell.report.document.schema import DiffMode
 from tests.support.report.random_reports import RandomValues
 
 seeds = st.integers(0, 2**32)

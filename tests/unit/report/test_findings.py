@@ -19,7 +19,8 @@ from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import evaluate_findings
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.destinations import Destinations
-from foretell.report.document import encode_report, read_report
+from foretell.report.document.decoding import read_report
+from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.check import (
     Level,

@@ -20,7 +20,7 @@ from foretell.model.summary import PlanReport, format_target_name
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.input import make_policy_input
 from foretell.policy.opa import Opa
-from foretell.report.document import DiffMode
+from foretell.report.document.schema import DiffMode
 from foretell.text.wording import pluralize
 from foretell.text.yaml import dump
 

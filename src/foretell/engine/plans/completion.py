@@ -19,7 +19,7 @@ from foretell.model.summary import (
     compute_target_digests,
     update_commit_history,
 )
-from foretell.report.document import encode_for_storage
+from foretell.report.document.encoding import encode_for_storage
 from foretell.system.clock import Clock
 
 

@@ -14,7 +14,7 @@ from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
-from foretell.report.document import encode_for_storage
+from foretell.report.document.encoding import encode_for_storage
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 

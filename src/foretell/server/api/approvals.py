@@ -16,7 +16,8 @@ from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
 from foretell.operator.client.plans import list_plans
 from foretell.operator.decisions.crd import StoredPlan, sort_for_review
-from foretell.report.document import TerraformPlanDocument, add_terraform_plans
+from foretell.report.document.encoding import add_terraform_plans
+from foretell.report.document.schema import TerraformPlanDocument
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.api.services import get_services
 

@@ -32,7 +32,8 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.inventory.changes import ItemChange
-from foretell.report.document import (
+from foretell.report.document.encoding import encode
+from foretell.report.document.schema import (
     DeploymentRefDocument,
     Document,
     Id,
@@ -41,7 +42,6 @@ from foretell.report.document import (
     PlanPageDocument,
     ResultContentDocument,
     Time,
-    encode,
 )
 from foretell.text.invalid_values import describe_invalid_value
 

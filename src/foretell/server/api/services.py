@@ -19,7 +19,9 @@ from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import Plan, PlanStatus
 from foretell.policy.validator import Validator
-from foretell.report.document import DiffMode, encode_report, has_current_keys
+from foretell.report.document.decoding import has_current_keys
+from foretell.report.document.encoding import encode_report
+from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
 from foretell.system.clock import Clock

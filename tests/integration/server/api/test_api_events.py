@@ -16,7 +16,7 @@ from foretell.errors import InvalidRequest, NotFound
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.model.roles import Role
 from foretell.model.summary import choose_exit_code
-from foretell.report.document import PlanEndDocument, ResultContentDocument, TargetDocument
+from foretell.report.document.schema import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.server.api_harness import (

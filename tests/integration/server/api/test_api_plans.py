@@ -19,7 +19,7 @@ from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, WorkspaceId
 from foretell.model.roles import Role
-from foretell.report.document import PlanDocument, PlanPageDocument
+from foretell.report.document.schema import PlanDocument, PlanPageDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import open_backend, serve_api
 from foretell.server.store.postgres import PostgresStore

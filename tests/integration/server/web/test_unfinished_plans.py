@@ -12,7 +12,7 @@ from foretell.engine.steps.report import report as report_plan
 from foretell.engine.steps.submit import cancel
 from foretell.model.commit import CommitReport
 from foretell.model.result import Evidence
-from foretell.report.document import DiffMode
+from foretell.report.document.schema import DiffMode
 from foretell.report.html.plan_view import PlanView, Query
 from foretell.report.markdown.check import make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment

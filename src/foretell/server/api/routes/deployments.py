@@ -7,7 +7,8 @@ from fastapi import APIRouter, Request, Response
 from foretell.engine.store.rows import ObservedTarget
 from foretell.model.plan import PlanRequest
 from foretell.model.target import select_inventory_targets
-from foretell.report.document import DeploymentRefDocument, encode
+from foretell.report.document.encoding import encode
+from foretell.report.document.schema import DeploymentRefDocument
 from foretell.server.api.responses import (
     READ_ERRORS,
     DeployedTargetDocument,

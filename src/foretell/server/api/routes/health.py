@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST
 
 from foretell.errors import Unavailable
-from foretell.report.document import encode
+from foretell.report.document.encoding import encode
 from foretell.server.api.responses import (
     HealthDocument,
     describe_problems,

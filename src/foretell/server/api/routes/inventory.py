@@ -14,7 +14,7 @@ from foretell.inventory.load.schema import SLUG, InventoryModel
 from foretell.model.inventory import InventoryKind
 from foretell.model.plan import EnvironmentId, ResourceId, WorkspaceId
 from foretell.model.secret_reference import reject_secret_references
-from foretell.report.document import encode
+from foretell.report.document.encoding import encode
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.items import (
     MODELS,

@@ -8,7 +8,7 @@ from foretell.engine.steps.override import OverrideRequest, OverrideResult, Pers
 from foretell.engine.store.rows import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
-from foretell.report.document import encode
+from foretell.report.document.encoding import encode
 from foretell.server.api.requests import OverrideBody, read_model
 from foretell.server.api.responses import (
     READ_ERRORS,

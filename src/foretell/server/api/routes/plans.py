@@ -27,15 +27,17 @@ from foretell.model.revision import require_commit
 from foretell.model.secret_reference import reject_secret_references
 from foretell.model.summary import make_report
 from foretell.policy.input import make_policy_input
-from foretell.report.document import (
-    DiffMode,
-    PlanDocument,
-    PlanPageDocument,
-    ResultContentDocument,
+from foretell.report.document.encoding import (
     encode,
     encode_report,
     make_full_result_document,
     make_plan_entry_document,
+)
+from foretell.report.document.schema import (
+    DiffMode,
+    PlanDocument,
+    PlanPageDocument,
+    ResultContentDocument,
 )
 from foretell.server.api.approvals import link_terraform_plans
 from foretell.server.api.events import END, stream_plan_events
