@@ -26,7 +26,7 @@ from foretell.report.changes.destinations import Destinations
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.document.encoding import make_change_document
 from foretell.report.sections.findings import FindingLine, list_finding_lines
-from foretell.report.sections.rows import ChangeRow, list_table_rows
+from foretell.report.sections.object_table import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
 

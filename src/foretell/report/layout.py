@@ -42,6 +42,7 @@ from foretell.report.changes.updates import (
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts, list_preexisting_facts, loses_data
 from foretell.report.sections.baselines import describe_baselines
+from foretell.report.sections.cells import Cell, CellPart, Column, Style
 from foretell.report.sections.files import describe_files, list_commit_notices
 from foretell.report.sections.findings import (
     RESTARTS,
@@ -51,7 +52,6 @@ from foretell.report.sections.findings import (
     sort_lines,
 )
 from foretell.report.sections.headline import write_headline
-from foretell.report.sections.rows import Cell, CellPart, Column, Style
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 

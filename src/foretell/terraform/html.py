@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from foretell.model.finding import Finding
 from foretell.report.html.files import render_file
+from foretell.report.sections.cells import CellPart
 from foretell.report.sections.findings import describe_findings
-from foretell.report.sections.rows import CHANGE_COLUMNS, CellPart
+from foretell.report.sections.object_table import CHANGE_COLUMNS
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.plan_text import format_counts, list_replacements
 from foretell.terraform.plan.report import list_lines_with_anchors, list_rows_with_anchors

@@ -12,7 +12,7 @@ from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.table import format_table_row
-from foretell.report.sections.rows import GROUP_COLUMNS
+from foretell.report.sections.target_tables import GROUP_COLUMNS
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 IMAGE = ("spec:\n  image: web:1\n", "spec:\n  image: web:2\n")

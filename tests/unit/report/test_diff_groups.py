@@ -11,7 +11,7 @@ from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.model.summary import ResourceCounts, count_distinct_changes
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.sections.rows import list_table_rows
+from foretell.report.sections.object_table import list_table_rows
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target
 
 VALUES = "host: {}.example.com\nreplicas: {}\n"

@@ -19,7 +19,7 @@ from foretell.report.diffs.lines import truncate_diff_lines
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
-from foretell.report.sections.rows import make_change_rows
+from foretell.report.sections.object_table import make_change_rows
 from foretell.text.diff.unified import diff_texts
 from tests.support.report.golden_plans import (
     Scenario,

@@ -18,9 +18,9 @@ from foretell.model.summary import Summary
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file
 from foretell.report.layout import ReportLayout
-from foretell.report.sections import rows as report
+from foretell.report.sections import object_table, target_tables
+from foretell.report.sections.cells import Cell, CellPart, Column
 from foretell.report.sections.headline import summarize_plan
-from foretell.report.sections.rows import Cell, CellPart, Column
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
 from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target
@@ -110,7 +110,8 @@ def test_a_new_report_column_appears_in_the_html_table(
     monkeypatch: pytest.MonkeyPatch, view: str, columns: str, read_name: Callable[[Any], str]
 ) -> None:
     column: Column[Any] = Column("Owner", lambda row: Cell([CellPart(f"<team {read_name(row)}>")]))
-    monkeypatch.setattr(report, columns, (*getattr(report, columns), column))
+    module = object_table if columns == "CHANGE_COLUMNS" else target_tables
+    monkeypatch.setattr(module, columns, (*getattr(module, columns), column))
     changes = (ResourceChange("Ingress", "web", Action.ADD),)
     target = make_target_report(Comparison("", "", changes)).target
     page = render_plan_file(

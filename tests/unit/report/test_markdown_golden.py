@@ -25,7 +25,7 @@ from foretell.report.markdown.check import (
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.table import format_target_table
-from foretell.report.sections.rows import TARGET_COLUMNS
+from foretell.report.sections.target_tables import TARGET_COLUMNS
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.golden_plans import (
     SCENARIOS,

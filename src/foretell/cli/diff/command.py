@@ -34,7 +34,7 @@ from foretell.model.summary import choose_exit_code
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.markdown.comment import format_comparison_comment
-from foretell.report.sections.rows import (
+from foretell.report.sections.object_table import (
     CHANGE_COLUMNS,
     format_change_heading,
     make_change_rows,

@@ -1,4 +1,4 @@
-"""Derive the columns of a plan's HTML tables from the columns in `report.sections.rows`.
+"""Derive the columns of a plan's HTML tables from the columns in `report.sections`.
 
 By default, a table shows a report column unchanged. It can also replace the column with *custom
 columns*, which have links and symbols. Their markup is in the template `plan/tables.html`.
@@ -7,14 +7,15 @@ columns*, which have links and symbols. Their markup is in the template `plan/ta
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from foretell.report.sections import rows as report
+from foretell.report.sections import object_table, target_tables
+from foretell.report.sections.cells import Cell, Column
 
 
 class PageColumn(NamedTuple):
     """A column of an HTML table. `cell` is None for a custom column."""
 
     title: str
-    cell: Callable[[Any], report.Cell] | None = None
+    cell: Callable[[Any], Cell] | None = None
 
 
 def list_target_columns() -> list[PageColumn]:
@@ -24,7 +25,7 @@ def list_target_columns() -> list[PageColumn]:
         "Changes": ["Status", "Changes", "Kinds"],
         "Details": ["Rules", "Group", "Duration"],
     }
-    return _replace_columns(report.TARGET_COLUMNS, replacements)
+    return _replace_columns(target_tables.TARGET_COLUMNS, replacements)
 
 
 def list_group_columns() -> list[PageColumn]:
@@ -34,18 +35,18 @@ def list_group_columns() -> list[PageColumn]:
         "Changes": ["Changes", "Kinds"],
         "Details": ["Group"],
     }
-    columns = _replace_columns(report.GROUP_COLUMNS, replacements)
+    columns = _replace_columns(target_tables.GROUP_COLUMNS, replacements)
     return sorted(columns, key=lambda column: column.title != "Group")
 
 
 def list_object_columns() -> list[PageColumn]:
     """Return the columns of the Objects view. It omits lines and notes, which vary by target."""
     replacements = {"Object": ["Object"], "Change": ["Change"], "Lines": [], "Notes": []}
-    return _replace_columns(report.CHANGE_COLUMNS, replacements)
+    return _replace_columns(object_table.CHANGE_COLUMNS, replacements)
 
 
 def _replace_columns(
-    columns: Sequence[report.Column[Any]], replacements: Mapping[str, Sequence[str]]
+    columns: Sequence[Column[Any]], replacements: Mapping[str, Sequence[str]]
 ) -> list[PageColumn]:
     """Convert report columns to page columns.
 

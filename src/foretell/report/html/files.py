@@ -7,7 +7,8 @@ from foretell.report.html.group_view import ObjectView, list_objects
 from foretell.report.html.plan_view import GroupRow, Query, TargetsView
 from foretell.report.html.render import make_environment
 from foretell.report.sections.files import describe_files
-from foretell.report.sections.rows import CHANGE_COLUMNS, list_highlights
+from foretell.report.sections.highlights import list_highlights
+from foretell.report.sections.object_table import CHANGE_COLUMNS
 
 MAX_DIFF_LINES = 2_000
 """The limit for each diff. A file needs one because it has the diffs of all groups at once."""

@@ -19,7 +19,7 @@ from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
 from foretell.report.sections.approvals import list_approvals
 from foretell.report.sections.findings import split_code
-from foretell.report.sections.rows import describe_action
+from foretell.report.sections.object_table import describe_action
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import abbreviate_hashes, format_count
 

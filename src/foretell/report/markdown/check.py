@@ -65,7 +65,7 @@ from foretell.report.markdown.truncation import (
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.findings import LABELS, is_breaking, is_failing
 from foretell.report.sections.headline import summarize_plan
-from foretell.report.sections.rows import count_violations
+from foretell.report.sections.target_tables import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 
 CHECK_LIMIT = 65_535

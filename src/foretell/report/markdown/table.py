@@ -12,17 +12,13 @@ from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.truncation import join_lines_within_limit
+from foretell.report.sections.cells import CellPart, Column, Style
 from foretell.report.sections.findings import is_breaking, is_failing
-from foretell.report.sections.rows import (
-    CHANGE_COLUMNS,
-    DESTRUCTIVE_ACTIONS,
+from foretell.report.sections.highlights import list_highlights
+from foretell.report.sections.object_table import CHANGE_COLUMNS, DESTRUCTIVE_ACTIONS, ChangeRow
+from foretell.report.sections.target_tables import (
     GROUP_COLUMNS,
-    CellPart,
-    ChangeRow,
-    Column,
-    Style,
     count_violations,
-    list_highlights,
     list_target_columns,
 )
 from foretell.text.wording import pluralize

@@ -27,7 +27,7 @@ from foretell.report.sections.findings import (
     name_finding_object,
     sort_lines,
 )
-from foretell.report.sections.rows import RuleNote, find_denials, find_errored_rules, find_warnings
+from foretell.report.sections.verdicts import list_verdict_lines
 from foretell.text.wording import join_with_and
 
 NOT_CHECKED = "Not checked"
@@ -53,7 +53,7 @@ def list_alerts(
     Of the `removed_applications`, only the deletions that lose data are listed.
     """
     lines = list_finding_lines(targets, destinations, files)
-    lines += _list_verdicts(targets, destinations)
+    lines += list_verdict_lines(targets, destinations)
     lines += _list_errors(targets, destinations)
     lines += _list_deletions(targets, destinations, removed_applications)
     lines += _list_diagnostics(targets, destinations)
@@ -101,25 +101,6 @@ def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
 def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
     findings = (finding for result in rollup.results for finding in result.findings)
     return any(x.check == Check.LOST_DATA and x.object == change.title for x in findings)
-
-
-def _list_verdicts(
-    targets: Sequence[TargetRollup], destinations: Destinations
-) -> Iterator[FindingLine]:
-    for find in (find_denials, find_errored_rules, find_warnings):
-        targets_by_note = defaultdict[RuleNote, list[TargetRollup]](list)
-        for rollup in targets:
-            for note in find(rollup):
-                targets_by_note[note].append(rollup)
-        for note, found in targets_by_note.items():
-            destination, rule = destinations.locate_applications(found), format_code(note.subject)
-            severity = Severity.BREAKS if note.severity == "warning" else Severity.FAILS
-            if find is find_errored_rules:
-                text = f"{destination}: the rule {rule} can't be evaluated: {note.message}"
-                yield FindingLine(severity, "Error", text)
-            else:
-                label = "Denied" if find is find_denials else "Warning"
-                yield FindingLine(severity, label, f"{destination} by {rule}: {note.message}")
 
 
 def _list_errors(

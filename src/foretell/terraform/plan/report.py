@@ -17,7 +17,7 @@ from foretell.report.markdown.escape import (
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_change_table
 from foretell.report.sections.findings import describe_findings
-from foretell.report.sections.rows import ChangeRow
+from foretell.report.sections.object_table import ChangeRow
 from foretell.terraform.plan.attributes import list_changed_paths
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import (

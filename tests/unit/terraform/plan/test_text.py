@@ -13,7 +13,8 @@ from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.digest import Key
 from foretell.model.impact import describe_change
 from foretell.model.result import Action, Impact
-from foretell.report.sections.rows import describe_action, list_notable_changes
+from foretell.report.sections.object_table import describe_action
+from foretell.report.sections.target_tables import list_notable_changes
 from foretell.terraform.html import render_terraform_file
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan

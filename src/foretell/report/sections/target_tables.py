@@ -1,0 +1,143 @@
+"""The tables that list a plan's targets: the clusters, applications or stacks that were planned.
+
+`TARGET_COLUMNS` has a row for each target, whose results are combined in a `TargetRollup`. Large
+plans use `GROUP_COLUMNS`, with a row for each *change group*: targets with identical changes.
+A column that you add here appears in every output format that shows the table.
+"""
+
+from collections.abc import Iterable
+
+from foretell.model.impact import rank_by_risk
+from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import (
+    TargetCategory,
+    classify_target,
+    count_denials,
+    describe_changes,
+    explain_missing_result,
+    format_target_name,
+)
+from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.target_status import describe_inputs, is_partly_unknown
+from foretell.report.sections.cells import Cell, CellPart, Column, Style, limit_parts
+from foretell.report.sections.findings import is_breaking, is_failing
+from foretell.text.wording import format_count
+
+_MAX_NAMES_PER_ROW = 4
+"""The maximum number of objects named in one row. The diffs below the table show all."""
+_MAX_MESSAGE_LENGTH = 100
+"""The maximum length of a message in a row. The alerts above the table show it in full."""
+
+# One row for each target
+
+
+def list_target_columns(targets: Iterable[TargetRollup]) -> tuple[Column[TargetRollup], ...]:
+    """Return `TARGET_COLUMNS`, preceded by a Deployment column if any target has a value for it."""
+    if not any(rollup.deployment for rollup in targets):
+        return TARGET_COLUMNS
+    return (Column("Deployment", lambda row: Cell([CellPart(row.deployment)])), *TARGET_COLUMNS)
+
+
+def _make_target_changes_cell(rollup: TargetRollup) -> Cell:
+    return Cell([CellPart(describe_changes(rollup), Style.VERBATIM)], classify_target(rollup))
+
+
+def _make_target_details_cell(rollup: TargetRollup) -> Cell:
+    """Return the target's changed objects and problems, or else the reason it has no result."""
+    objects = [_make_object_part(change) for change in list_notable_changes(rollup)]
+    parts = [*limit_parts(objects, _MAX_NAMES_PER_ROW), *_list_problems(rollup)]
+    if is_partly_unknown(rollup):
+        parts.append(CellPart("partly unknown"))
+    if rollup.target.change:  # "new" or "removed"
+        parts.append(CellPart(f"{rollup.target.change} target"))
+
+    message = explain_missing_result(rollup).partition("\n")[0] or describe_inputs(rollup)
+    if not parts and message:
+        parts = [CellPart(_shorten_message(message))]
+    return Cell(parts)
+
+
+TARGET_COLUMNS: tuple[Column[TargetRollup], ...] = (
+    Column("Environment", lambda rollup: Cell([CellPart(rollup.target.environment_name)])),
+    Column("Resource", lambda rollup: Cell([CellPart(rollup.target.resource_name)])),
+    Column("Changes", _make_target_changes_cell),
+    Column("Details", _make_target_details_cell),
+)
+
+# One row for each change group
+
+
+def _make_group_targets_cell(group: ChangeGroup) -> Cell:
+    first, *others = group.targets
+    note = f"and {len(others)} more" if others else ""
+    return Cell([CellPart(format_target_name(first), note=note)])
+
+
+def _make_group_details_cell(group: ChangeGroup) -> Cell:
+    """Return a cell with the change group's title and its problems."""
+    # Without changes or a message, the title would only repeat the Changes column.
+    first = group.targets[0]
+    has_title = (
+        group.category is TargetCategory.CHANGED
+        or explain_missing_result(first)
+        or describe_inputs(first)
+    )
+    title = [CellPart(group.title, Style.SENTENCE)] if has_title else []
+    return Cell([*title, *_list_problems(first)])
+
+
+GROUP_COLUMNS: tuple[Column[ChangeGroup], ...] = (
+    Column("Targets", _make_group_targets_cell),
+    Column("Changes", lambda group: _make_target_changes_cell(group.targets[0])),
+    Column("Details", _make_group_details_cell),
+)
+
+# The contents of the Details column
+
+
+def list_notable_changes(rollup: TargetRollup) -> list[ResourceChange]:
+    """Return the changes to list in a target's table row, the most dangerous first.
+
+    Changes such as Terraform outputs and moves are listed only if no object changes. Return [] for
+    an errored target, because its row shows the error message instead.
+    """
+    if rollup.status is Status.ERRORED and rollup.message:
+        return []
+
+    object_changes = [
+        change
+        for change in rollup.resources
+        if change.action is not Action.NO_OP or change.is_forgotten
+    ]
+    if object_changes or not rollup.has_changes:
+        return sorted(object_changes, key=rank_by_risk)
+    return [change for change in rollup.resources if change.diff]
+
+
+def _make_object_part(change: ResourceChange) -> CellPart:
+    # The Changes column doesn't count no-ops, so show their tags, such as `moved from x`.
+    notes = change.tags if change.action is Action.NO_OP else change.hook_phases
+    return CellPart(change.short_title, Style.NAME, ", ".join(notes))
+
+
+def _list_problems(rollup: TargetRollup) -> list[CellPart]:
+    problems = []
+    if is_failing(rollup):
+        problems.append("will fail")
+    if is_breaking(rollup):
+        problems.append("breaks")
+    if count := count_violations(rollup):
+        problems.append(format_count(count, "violation"))
+    return [CellPart(problem, Style.ALERT) for problem in problems]
+
+
+def count_violations(rollup: TargetRollup) -> int:
+    """Count the denials by policy rules. Findings of the built-in checks don't count."""
+    return sum(count_denials(verdict) for verdict in rollup.verdicts if not verdict.is_finding)
+
+
+def _shorten_message(message: str) -> str:
+    if len(message) <= _MAX_MESSAGE_LENGTH:
+        return message
+    return f"{message[: _MAX_MESSAGE_LENGTH - 1].rstrip()}…"
