@@ -40,9 +40,10 @@ from foretell.report.changes.updates import (
     find_new_versions,
 )
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.sections.alerts import list_alerts, list_preexisting_facts, loses_data
+from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.baselines import describe_baselines
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
+from foretell.report.sections.deletions import loses_data
 from foretell.report.sections.files import describe_files, list_commit_notices
 from foretell.report.sections.findings import (
     RESTARTS,
@@ -52,6 +53,7 @@ from foretell.report.sections.findings import (
     sort_lines,
 )
 from foretell.report.sections.headline import write_headline
+from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and
 

@@ -30,8 +30,8 @@ from foretell.report.markdown.check import (
 )
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.sections.alerts import list_preexisting_facts
 from foretell.report.sections.findings import list_finding_lines
+from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target

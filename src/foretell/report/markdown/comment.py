@@ -43,10 +43,11 @@ from foretell.report.markdown.truncation import (
     format_diff_block,
     join_lines_within_limit,
 )
-from foretell.report.sections.alerts import list_alerts, list_preexisting_facts
+from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.approvals import APPROVALS, list_approvals
 from foretell.report.sections.baselines import describe_baselines
 from foretell.report.sections.files import list_commit_notices
+from foretell.report.sections.preexisting import list_preexisting_facts
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""

@@ -1,45 +1,36 @@
-"""List what a reviewer must not miss: findings, denials, errors, deletions, diagnostics and notes.
+"""Collect the alerts below the headline: the lines that a reviewer must not miss.
 
-Red is for what needs action: failures, denials and lost data. Yellow is for what breaks, other
-deletions, new privileges, and the diagnostics that the change causes.
+    Will fail on staging: Service `web` can't change its `clusterIP`     findings.py
+    Denied on prod by `two-replicas`: production needs 2                 verdicts.py
+    Deletes on prod: ConfigMap `web`                                     deletions.py
+    Unknown on dev: the registry doesn't answer. Check the URL ...       this module
+
+This module writes the lines about planning itself: the errors and notes of the *agents* (the tools
+that plan a target, such as Helm), and the *diagnostics* (things that a plan couldn't determine, or
+had to assume). Targets with the same message share a line.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Container, Iterator, Sequence
 
 from foretell.model.commit import ChangedFile
 from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagnostics
-from foretell.model.finding import Check, Severity, is_preexisting_limit
-from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
-from foretell.model.result import Action, Effect, Impact, ResourceChange, Status, join_notes
+from foretell.model.finding import Severity
+from foretell.model.result import Status, join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.quoting import format_code
-from foretell.report.changes.sentences import join_objects, name_objects, reword_titles
+from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
+from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import explain_diagnostic, list_open_diagnostics
 from foretell.report.sections.findings import (
-    LOSES_DATA,
+    NOT_CHECKED,
     FindingLine,
     list_finding_lines,
-    list_unexplained_refusals,
-    name_finding_object,
     sort_lines,
 )
 from foretell.report.sections.verdicts import list_verdict_lines
-from foretell.text.wording import join_with_and
-
-NOT_CHECKED = "Not checked"
-_OBJECTS_PER_LINE = 5
-_MAX_SHORT_NAME_LENGTH = 70
-_MAX_KEPT_NAMES = 10
-_WHAT_GOES_ALONG = {
-    "Namespace": ", with everything in it",
-    "CustomResourceDefinition": ", with all objects of its kind",
-}
-_KEEPS_ITS_DATA = ("StatefulSet", "PersistentVolumeClaim")
-"""The claims of a StatefulSet stay. For a claim, a finding says whether its volume goes too."""
 
 
 def list_alerts(
@@ -48,185 +39,105 @@ def list_alerts(
     files: Sequence[ChangedFile] = (),
     removed_applications: Container[str] = (),
 ) -> list[FindingLine]:
-    """Return all lines, the most urgent first.
+    """Return the alerts of the targets, the most urgent first.
 
-    Of the `removed_applications`, only the deletions that lose data are listed.
+    Args:
+        files: The changed files, to link each finding to the line that caused it.
+        removed_applications: Their deleted objects are listed only if data is lost.
     """
     lines = list_finding_lines(targets, destinations, files)
     lines += list_verdict_lines(targets, destinations)
-    lines += _list_errors(targets, destinations)
-    lines += _list_deletions(targets, destinations, removed_applications)
-    lines += _list_diagnostics(targets, destinations)
-    lines += _list_notes(targets, destinations)
+    lines += _list_error_lines(targets, destinations)
+    lines += list_deletion_lines(targets, destinations, removed_applications)
+    lines += _list_diagnostic_lines(targets, destinations)
+    lines += _list_note_lines(targets, destinations)
+
+    # The change doesn't cause "Not checked" findings, so `preexisting.py` reports them.
     return sort_lines(line for line in lines if line.label != NOT_CHECKED)
 
 
-def list_preexisting_facts(targets: Iterable[TargetRollup]) -> list[str]:
-    """Return the sentences of "About this plan": what would be true without this change."""
-    diagnostics = list[Diagnostic]()
-    unchecked = defaultdict[str, dict[str, None]](dict)
-    for rollup in targets:
-        diagnostics += (
-            diagnostic for diagnostic in rollup.diagnostics if diagnostic.is_preexisting
-        )
-        for finding in filter(is_preexisting_limit, rollup.findings):
-            names = unchecked[finding.reason]  # objects with the same reason share a sentence
-            if finding.reason != finding.message:
-                names[name_finding_object(finding)] = None
-    sentences = list(describe_diagnostics(diagnostics))
-    for reason, names in unchecked.items():
-        sentences.append(": ".join(filter(None, (NOT_CHECKED, join_objects([*names]), reason))))
-    return [_start_sentence(reword_titles(sentence)) for sentence in sentences]
-
-
-def _start_sentence(text: str) -> str:
-    """Capitalize the first word if it's ours, and not a name or a path."""
-    word = text.partition(" ")[0]
-    return (
-        text.replace(word, word.capitalize(), 1)
-        if word in ("the", "a", "it", "no", "too")
-        else text
-    )
-
-
-def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
-    """Return whether the target deletes or replaces an object together with its data."""
-    if not is_destructive(change):
-        return False
-    if _has_loss_finding(rollup, change):
-        return True
-    return get_impact(change) is Impact.DATA_LOSS and change.kind not in _KEEPS_ITS_DATA
-
-
-def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
-    findings = (finding for result in rollup.results for finding in result.findings)
-    return any(x.check == Check.LOST_DATA and x.object == change.title for x in findings)
-
-
-def _list_errors(
+def _list_error_lines(
     targets: Sequence[TargetRollup], destinations: Destinations
 ) -> Iterator[FindingLine]:
-    kinds = {
-        Status.ERRORED: (Severity.FAILS, "Error"),
-        Status.UNSUPPORTED: (Severity.NOTE, "Not supported"),
-    }
     targets_by_message = defaultdict[tuple[Status, str], list[TargetRollup]](list)
     for rollup in targets:
         for agent in rollup.agents:
-            if agent.status in kinds and agent.invocation.message:
+            if agent.status in (Status.ERRORED, Status.UNSUPPORTED) and agent.invocation.message:
                 targets_by_message[agent.status, agent.invocation.message].append(rollup)
-    for (status, message), found in targets_by_message.items():
-        yield FindingLine(*kinds[status], f"{destinations.locate_applications(found)}: {message}")
+
+    for (status, message), affected in targets_by_message.items():
+        text = f"{destinations.locate_applications(affected)}: {message}"
+        if status is Status.ERRORED:
+            yield FindingLine(Severity.FAILS, "Error", text)
+        else:
+            yield FindingLine(Severity.NOTE, "Not supported", text)
 
 
-def _list_deletions(
-    targets: Sequence[TargetRollup],
-    destinations: Destinations,
-    removed_applications: Container[str],
-) -> Iterator[FindingLine]:
-    """Yield a line for each group of objects that share their fate and their destinations."""
-    targets_by_fate = defaultdict[tuple[FindingLine, str, str], list[TargetRollup]](list)
-    for rollup in targets:
-        # If the list is cut, a thousand ConfigMaps must not displace the one NetworkPolicy.
-        counts = Counter(change.kind for change in rollup.resources)
-        changes = sorted(rollup.resources, key=lambda x: (rank_by_risk(x), counts[x.kind]))
-        refused = list_unexplained_refusals(rollup)
-        for change, name in zip(changes, name_objects(changes), strict=True):
-            line = _describe_fate(rollup, change, is_refused=change in refused)
-            is_expected = (
-                line
-                and line.label == "Deletes"
-                and destinations.name_application(rollup, change) in removed_applications
-            )
-            if line and not is_expected:
-                targets_by_fate[line, name, change.name].append(rollup)  # `name` may be cut
-    names_by_line = defaultdict[tuple[FindingLine, str], list[str]](list)
-    for (line, name, _), found in targets_by_fate.items():
-        names_by_line[line, destinations.locate_object(found)].append(name)
-    for (line, destination), names in names_by_line.items():
-        if line.severity is Severity.NOTE:
-            yield line._replace(
-                text=f"{destination}: {join_objects(names, _MAX_KEPT_NAMES)}{line.text}"
-            )
-            continue
-        # A line that is too long would be cut, and its last objects would be lost.
-        has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
-        size = 1 if line.label == LOSES_DATA or has_long_name else _OBJECTS_PER_LINE
-        for start in range(0, len(names), size):
-            objects = join_with_and(names[start : start + size])
-            yield line._replace(text=f"{destination}: {objects}{line.text}")
-
-
-def _describe_fate(
-    rollup: TargetRollup, change: ResourceChange, *, is_refused: bool
-) -> FindingLine | None:
-    """Return the line for an object that stops or goes away. Its text follows the name."""
-    note = ", ".join(filter(None, (change.reason, *change.notes)))
-    if is_refused:
-        fields = join_with_and(list(map(format_code, change.immutable_fields)))
-        return FindingLine(Severity.BREAKS, "Can't update in place", f", because of {fields}")
-    if scales_to_zero(change):
-        return FindingLine(Severity.BREAKS, "Scales to 0", "")
-    if change.effect is Effect.KEPT:
-        return FindingLine(Severity.NOTE, "Stays, but is no longer managed", "", note)
-    if not is_destructive(change) or _has_loss_finding(rollup, change):
-        return None
-    is_replaced = change.action is Action.REPLACE
-    if loses_data(rollup, change):
-        verb = "replaced" if is_replaced else "deleted"
-        text = f" is {verb}{_WHAT_GOES_ALONG.get(change.kind, '')}"
-        return FindingLine(Severity.FAILS, LOSES_DATA, text, note)
-    # A Job can't be updated, so releases routinely replace it.
-    severity = Severity.NOTE if change.kind == "Job" else Severity.BREAKS
-    return FindingLine(severity, "Replaces" if is_replaced else "Deletes", "", note)
-
-
-def _list_diagnostics(
+def _list_diagnostic_lines(
     targets: Sequence[TargetRollup], destinations: Destinations
 ) -> Iterator[FindingLine]:
-    """Yield the diagnostics and the assumptions that this change causes."""
+    """Yield a line for each distinct reason and detail, with all the objects that it applies to."""
     targets_by_diagnostic = defaultdict[Diagnostic, list[TargetRollup]](list)
-    subjects = defaultdict[Diagnostic, dict[str, None]](dict)
+    objects_by_diagnostic = defaultdict[Diagnostic, list[str]](list)
     for rollup in targets:
-        is_errored = rollup.status is Status.ERRORED  # then its message has the errors
-        diagnostics = [
-            x
-            for x in list_open_diagnostics(rollup)
-            if not is_errored or x.reason is not Reason.NEW_ERROR
-        ]
-        if has_render_finding(rollup):
-            diagnostics = [diagnostic for diagnostic in diagnostics if not diagnostic.is_certain]
-        diagnostics += (x for x in rollup.diagnostics if x.is_assumption and not x.is_preexisting)
-        for diagnostic in diagnostics:
-            key = Diagnostic(diagnostic.reason, diagnostic.detail)
-            targets_by_diagnostic[key].append(rollup)
-            kind, *others = diagnostic.subject.split("/")
-            subjects[key].update({reword_titles(f"{kind}/{others[-1]}"): None} if others else {})
-    for diagnostic, found in targets_by_diagnostic.items():
-        severity, label = Severity.BREAKS, "Assumed" if diagnostic.is_assumption else "Unknown"
-        if diagnostic.reason is Reason.NEW_ERROR:
-            severity, label = Severity.FAILS, "Error"
-        elif diagnostic.reason is Reason.REPAIRED:
-            severity, label = Severity.NOTE, "Repaired"
-        where = destinations.locate_applications(found)
-        if names := list(subjects[diagnostic]):
-            where = f" for {join_objects(names)}{destinations.locate(found)}"
-        yield FindingLine(severity, label, f"{where}: {explain_diagnostic(diagnostic)}")
+        for diagnostic in _select_diagnostics(rollup):
+            without_subject = Diagnostic(diagnostic.reason, diagnostic.detail)
+            targets_by_diagnostic[without_subject].append(rollup)
+            if "/" in diagnostic.subject:  # an object's title, such as `HelmRelease/shop/web`
+                kind, *_, name = diagnostic.subject.split("/")
+                objects_by_diagnostic[without_subject].append(reword_titles(f"{kind}/{name}"))
+
+    for diagnostic, affected in targets_by_diagnostic.items():
+        objects = list(dict.fromkeys(objects_by_diagnostic[diagnostic]))
+        if objects:
+            where = f" for {join_objects(objects)}{destinations.locate(affected)}"
+        else:
+            where = destinations.locate_applications(affected)
+        yield _make_diagnostic_line(diagnostic, where)
 
 
-def _list_notes(
+def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
+    """Yield the diagnostics that the change causes, unless another alert already reports them."""
+    has_error_line = rollup.status is Status.ERRORED
+    has_finding = has_render_finding(rollup)
+    for diagnostic in list_open_diagnostics(rollup):
+        is_in_error_line = has_error_line and diagnostic.reason is Reason.NEW_ERROR
+        is_in_finding = has_finding and diagnostic.is_certain
+        if not (is_in_error_line or is_in_finding):
+            yield diagnostic
+
+    for diagnostic in rollup.diagnostics:
+        if diagnostic.is_assumption and not diagnostic.is_preexisting:
+            yield diagnostic
+
+
+def _make_diagnostic_line(diagnostic: Diagnostic, where: str) -> FindingLine:
+    text = f"{where}: {explain_diagnostic(diagnostic)}"
+    if diagnostic.reason is Reason.NEW_ERROR:
+        return FindingLine(Severity.FAILS, "Error", text)
+    if diagnostic.reason is Reason.REPAIRED:
+        return FindingLine(Severity.NOTE, "Repaired", text)
+    return FindingLine(Severity.BREAKS, "Assumed" if diagnostic.is_assumption else "Unknown", text)
+
+
+def _list_note_lines(
     targets: Sequence[TargetRollup], destinations: Destinations
 ) -> Iterator[FindingLine]:
-    """Yield the agents' notes. If no diagnostic explains an unknown result, its notes have to."""
+    """Yield the agents' notes.
+
+    If a result is unknown and has no diagnostic, its notes are the only explanation, so they are
+    shown as warnings.
+    """
     targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
     for rollup in targets:
         for agent in rollup.agents:
             if agent.status is Status.COMPLETED:
                 is_unexplained = agent.has_changes is None and not list_open_diagnostics(rollup)
-                for line in _list_agent_notes(agent.invocation):
-                    targets_by_note[is_unexplained, line].append(rollup)
-    for (is_unexplained, line), found in targets_by_note.items():
-        text = f"{destinations.locate_applications(found)}: {reword_titles(line)}"
+                for note in _list_agent_notes(agent.invocation):
+                    targets_by_note[is_unexplained, note].append(rollup)
+
+    for (is_unexplained, note), affected in targets_by_note.items():
+        text = f"{destinations.locate_applications(affected)}: {reword_titles(note)}"
         if is_unexplained:
             yield FindingLine(Severity.BREAKS, "Unknown", text)
         else:
@@ -241,6 +152,6 @@ def _list_agent_notes(invocation: InvocationState) -> list[str]:
         if diagnostic.reason in INFORMATIONAL and not diagnostic.is_preexisting
     ]
     notes = [*describe_diagnostics(informational), *evidence.notes]
-    if not invocation.results:  # no agent has run, and the message says why
+    if not invocation.results:  # no agent has run, and the message has the reason
         notes.append(invocation.message)
     return [join_notes([note]) for note in dict.fromkeys(notes) if note]

@@ -1,4 +1,4 @@
-"""Name what the targets of a plan were compared with."""
+"""Describe the baseline of a plan: the commit, deployed version or live state it compares with."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ _MAX_BASELINES = 4
 def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinations) -> str:
     """Return words to follow "compared with", such as `the deployed version 1.8.2`, or "".
 
-    If the targets run different versions, each is listed with its destinations.
+    If the targets run different versions, each is listed with its clusters or environments.
     """
     targets_by_name = defaultdict[tuple[Baseline, str], list[TargetRollup]](list)
     for rollup in targets:
@@ -23,10 +23,12 @@ def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinatio
             compared = agent.invocation.evidence.compared
             if compared.baseline:
                 targets_by_name[compared.baseline, _name_baseline(compared)].append(rollup)
+
     phrases = []
     for (baseline, name), members in list(targets_by_name.items())[:_MAX_BASELINES]:
         needs_destination = baseline is Baseline.DEPLOYED and len(targets_by_name) > 1
         phrases.append(f"{name} ({destinations.describe(members)})" if needs_destination else name)
+
     if count := len(targets_by_name) - len(phrases):
         phrases.append(format_count(count, "other version"))
     return join_with_and(phrases)

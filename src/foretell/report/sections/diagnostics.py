@@ -1,6 +1,7 @@
-"""Explain why a plan can't tell what changes, with the cause and one thing to do.
+"""The wording for diagnostics: the things that a plan couldn't determine.
 
-docs/reference/unknown.md says more about each reason.
+Each reason that makes a result unknown needs an entry in `_EXPLANATIONS`.
+docs/reference/unknown.md describes the reasons in detail.
 """
 
 from collections.abc import Mapping
@@ -13,7 +14,12 @@ from foretell.report.changes.sentences import reword_titles
 
 
 class Explanation(NamedTuple):
-    """`cause` ends the first line of a report. `advice` follows the details of a diagnostic."""
+    """The wording for one reason.
+
+    Attributes:
+        cause: Completes the headline "Can't tell what changes in web: ...".
+        advice: The action to take, which follows the diagnostic's detail in an alert. May be empty.
+    """
 
     cause: str
     advice: str
@@ -80,10 +86,14 @@ def name_cause(rollup: TargetRollup) -> str:
 
 
 def explain_diagnostic(diagnostic: Diagnostic) -> str:
-    """Return the details of a diagnostic, and what to do unless they say that already."""
+    """Return the diagnostic's detail, followed by advice.
+
+    >>> explain_diagnostic(Diagnostic(Reason.LIMIT, "it has too many files"))
+    'it has too many files. Split the source.'
+    """
     detail = reword_titles(diagnostic.detail).rstrip(".")
     explanation = _EXPLANATIONS.get(diagnostic.reason)
-    has_advice = ". " in detail
+    has_advice = ". " in detail  # a second sentence is taken to be more specific advice
     if has_advice or not (explanation and explanation.advice):
         return f"{detail}."
     return f"{detail}. {explanation.advice}."

@@ -1,6 +1,9 @@
-"""Describe the coverage of the changed files, in all output formats."""
+"""Report on the commit as a whole: its failed plans, and the coverage of its changed files.
 
-from collections import defaultdict
+A file is *covered* if a planned target, such as a cluster, reads it. An uncovered file that looks
+like deployment input gets an alert, because it may have an effect that the report doesn't show.
+"""
+
 from collections.abc import Iterator, Sequence
 
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
@@ -19,42 +22,54 @@ _LABELS = {
 
 
 def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
-    """Yield what no target shows: failed plans, the inventory, uncovered files and ambiguities."""
+    """Yield the alerts that don't belong to any one target."""
     for plan, message in report.list_plan_messages():
         if plan.status is PlanStatus.FAILED:
             yield FindingLine(Severity.FAILS, "Failed", f": {message}")
         else:
             yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
-    files = defaultdict[bool, list[str]](list)
-    for file in report.uncovered_files:
-        files[file.blocks].append(f"`{file.path}` ({file.note})" if file.note else f"`{file.path}`")
-    lists = (
-        FindingLine(
+
+    if report.inventory_changes:
+        yield FindingLine(
             Severity.BREAKS,
             "Inventory and rules",
             ". The target branch's version applies to this change. After the merge, these apply:",
             items=report.inventory_changes,
-        ),
-        FindingLine(
+        )
+
+    yield from _list_uncovered_lines(report.uncovered_files)
+
+    for file in report.files:
+        if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
+            yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
+    for ambiguity in report.ambiguities:
+        yield FindingLine(Severity.NOTE, "Ambiguous", f": {ambiguity}")
+
+
+def _list_uncovered_lines(files: Sequence[ChangedFile]) -> Iterator[FindingLine]:
+    blocking = tuple(_format_file(file) for file in files if file.blocks)
+    if blocking:
+        yield FindingLine(
             Severity.FAILS,
             "Not covered, and blocked",
             ". No target reads these changed files, so mandatory rules can't see their effect. Add "
             "a target for them, or say on the target branch that they aren't deployed, in "
             "`discovery.apps` or the policy's `undeployedPaths`:",
-            items=tuple(files[True]),
-        ),
-        FindingLine(
+            items=blocking,
+        )
+
+    others = tuple(_format_file(file) for file in files if not file.blocks)
+    if others:
+        yield FindingLine(
             Severity.BREAKS,
             "Not covered",
             ". These changed files look like deployment input, but no plan shows their effect:",
-            items=tuple(files[False]),
-        ),
-    )
-    yield from (line for line in lists if line.items)
-    for file in report.files:
-        if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
-            yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
-    yield from (FindingLine(Severity.NOTE, "Ambiguous", f": {text}") for text in report.ambiguities)
+            items=others,
+        )
+
+
+def _format_file(file: ChangedFile) -> str:
+    return f"`{file.path}` ({file.note})" if file.note else f"`{file.path}`"
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:
@@ -64,13 +79,11 @@ def describe_files(files: Sequence[ChangedFile]) -> str:
     """
     if all(file.coverage in (Coverage.PLANNED, Coverage.NOT_COVERED) for file in files):
         return ""
-    paths = defaultdict[Coverage, list[str]](list)
-    for file in files:
-        paths[file.coverage].append(file.path)
-    counts = [
-        f"{len(paths[coverage]):,} {label}"
-        + (f" ({join_names(paths[coverage])})" if coverage is Coverage.CONFIGURATION else "")
-        for coverage, label in _LABELS.items()
-        if coverage in paths
-    ]
+
+    counts = []
+    for coverage, label in _LABELS.items():
+        paths = [file.path for file in files if file.coverage is coverage]
+        if paths:
+            names = f" ({join_names(paths)})" if coverage is Coverage.CONFIGURATION else ""
+            counts.append(f"{len(paths):,} {label}{names}")
     return f"{format_count(len(files), 'changed file')}: {', '.join(counts)}."

@@ -1,7 +1,13 @@
-"""Group the findings of all targets into the lines that every report starts with."""
+"""Turn findings into report lines, and define `FindingLine`, which all alerts use.
+
+A *finding* is a problem that a built-in check detects in a change. If several targets (clusters,
+applications or stacks) have the same finding, they share a line:
+
+    Will fail on 12 clusters: Service `web` can't change its `clusterIP` (immutable-field)
+"""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.commit import ChangedFile, find_causes
@@ -14,19 +20,32 @@ from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.text.wording import format_count
 
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
-LOSES_DATA, MORE_PRIVILEGES, RESTARTS = "Loses data", "More privileges", "Restarts"
+
+LOSES_DATA = "Loses data"
+MORE_PRIVILEGES = "More privileges"
+NOT_CHECKED = "Not checked"
+RESTARTS = "Restarts"
+
 PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
-_MAX_LINES = {"Note": 8, MORE_PRIVILEGES: 1_000}
 _DEFAULT_MAX_LINES = 20
 """How many findings with one label a report lists. JSON has all of them."""
+_MAX_LINES = {"Note": 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
 _MAX_CAUSES = 2
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
 class FindingLine(NamedTuple):
-    """A line such as "Will fail on 12 clusters: MESSAGE (CHECK)". `text` follows the label.
+    """One alert in a report: a finding, denial, error, deletion or note.
 
-    `severity` is the line's color: red for `fails`, which needs action, and yellow for `breaks`.
+    Attributes:
+        severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
+            data. `BREAKS` is yellow, for all other warnings.
+        label: The first words, such as "Will fail".
+        text: Follows the label directly, so it starts with a separator: " on prod: ..." or ": ...".
+        note: Follows the text in parentheses, such as the name of the check.
+        block: Code for the reader to paste.
+        items: A list to show below the line.
+        causes: The path and line number of each edit that caused the finding.
     """
 
     severity: Severity
@@ -34,16 +53,13 @@ class FindingLine(NamedTuple):
     text: str
     note: str = ""
     block: str = ""
-    """Code to paste."""
     items: tuple[str, ...] = ()
-    """A list that follows the line."""
     causes: tuple[tuple[str, int], ...] = ()
-    """The files and lines that have caused it."""
     is_downtime: bool = False
 
     @property
     def tone(self) -> str:
-        """The name of its color, as for a note."""
+        """The name of the line's style in the terminal and in CSS."""
         return _TONES[self.severity]
 
     def __str__(self) -> str:
@@ -52,38 +68,34 @@ class FindingLine(NamedTuple):
         return f"{self.label}{self.text}{note}{causes}"
 
 
-def split_code(text: str) -> list[tuple[str, bool]]:
-    """Return the parts of a message, each with whether it's in backticks."""
-    parts = text.split("`") if text.count("`") % 2 == 0 else [text]
-    return [(part, index % 2 == 1) for index, part in enumerate(parts)]
-
-
 def list_finding_lines(
     targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
+    causes_by_message = find_causes(files)
     targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
-    restarting = defaultdict[str, list[TargetRollup]](list)
-    causes = find_causes(files)
+    restarts = defaultdict[str, list[TargetRollup]](list)
     for rollup in targets:
         for finding in rollup.findings:
-            if (finding.severity, finding.check) == (Severity.NOTE, Check.RESTART):
-                restarting[name_finding_object(finding)].append(rollup)
+            if is_restart(finding):
+                restarts[name_finding_object(finding)].append(rollup)
                 continue
-            line = _make_line(finding, _get_note(finding, rollup))
-            own_causes = tuple(causes.get(finding.message, ())[:_MAX_CAUSES])
-            targets_by_line[line._replace(causes=own_causes)].append(rollup)
+            line = _make_line(finding, _describe_check(finding, rollup))
+            causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
+            targets_by_line[line._replace(causes=causes)].append(rollup)
+
     lines = [
-        line._replace(text=destinations.locate_object(found) + line.text)
-        for line, found in targets_by_line.items()
+        line._replace(text=destinations.locate_object(affected) + line.text)
+        for line, affected in targets_by_line.items()
     ]
-    if restarting:
-        destination = destinations.locate(
-            [rollup for found in restarting.values() for rollup in found]
-        )
-        names = sorted(restarting, key=lambda name: not name.startswith("StatefulSet"))
-        lines.append(FindingLine(Severity.NOTE, RESTARTS, f"{destination}: {join_objects(names)}"))
+    if restarts:
+        lines.append(_make_restart_line(restarts, destinations))
     return sort_lines(_limit_lines(lines))
+
+
+def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
+    """Return a line for each finding, without a location, as `foretell tfplan` shows them."""
+    return [_make_line(finding, finding.check) for finding in findings]
 
 
 def sort_lines(lines: Iterable[FindingLine]) -> list[FindingLine]:
@@ -91,19 +103,91 @@ def sort_lines(lines: Iterable[FindingLine]) -> list[FindingLine]:
     return sorted(lines, key=lambda line: list(Severity).index(line.severity))
 
 
+def _make_line(finding: Finding, note: str) -> FindingLine:
+    line = FindingLine(
+        severity=finding.severity,
+        label=LABELS[finding.severity],
+        text=f": {reword_titles(finding.statement)}",
+        note=", ".join(filter(None, (note, finding.validator))),
+        block=finding.snippet,
+        is_downtime=is_downtime(finding),
+    )
+
+    # Lost data and new privileges must stand out, even if they don't block the change.
+    if finding.check == Check.LOST_DATA and finding.severity is not Severity.FAILS:
+        return line._replace(severity=Severity.FAILS, label=LOSES_DATA, note="")
+    if finding.check in PRIVILEGE_CHECKS and finding.severity is Severity.NOTE:
+        return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
+
+    if finding.check == Check.NOT_CHECKED:
+        label = NOT_CHECKED if is_preexisting_limit(finding) else "Not validated"
+        return line._replace(label=label)
+    return line
+
+
+def _describe_check(finding: Finding, rollup: TargetRollup) -> str:
+    """Return the name of the finding's check, and who has overridden it."""
+    parts = [] if finding.check == Check.NOT_CHECKED else [finding.check]
+    if finding.severity is Severity.FAILS:
+        for verdict in rollup.verdicts:
+            if verdict.is_finding and verdict.rule == finding.check:
+                parts.append(format_denial_note(verdict))
+    return ", ".join(filter(None, dict.fromkeys(parts)))
+
+
+def _make_restart_line(
+    targets_by_workload: Mapping[str, list[TargetRollup]], destinations: Destinations
+) -> FindingLine:
+    """Return one line for all restarts. StatefulSets come first, as a long list is cut."""
+    targets = [rollup for affected in targets_by_workload.values() for rollup in affected]
+    names = sorted(targets_by_workload, key=lambda name: not name.startswith("StatefulSet"))
+    text = f"{destinations.locate(targets)}: {join_objects(names)}"
+    return FindingLine(Severity.NOTE, RESTARTS, text)
+
+
 def _limit_lines(lines: Sequence[FindingLine]) -> list[FindingLine]:
-    """Keep the first lines of each label, so that none can push out those of another."""
+    """Limit each label separately, so that a flood of one kind of finding can't hide another."""
     by_label = defaultdict[str, list[FindingLine]](list)
     for line in lines:
         by_label[line.label].append(line)
+
     kept = []
-    for label, own in by_label.items():
+    for label, same_label in by_label.items():
         limit = _MAX_LINES.get(label, _DEFAULT_MAX_LINES)
-        kept += own[:limit]
-        if count := len(own[limit:]):
+        kept += same_label[:limit]
+        if count := len(same_label[limit:]):
             text = f": `--output json` lists {format_count(count, 'other finding')} of this kind"
-            kept.append(FindingLine(own[0].severity, label, text))
+            kept.append(FindingLine(same_label[0].severity, label, text))
     return kept
+
+
+def split_code(text: str) -> list[tuple[str, bool]]:
+    """Split a message into pairs of (text, is_code). Unbalanced backticks are plain text.
+
+    >>> split_code("set `replicas` to 2")
+    [('set ', False), ('replicas', True), (' to 2', False)]
+    """
+    parts = text.split("`") if text.count("`") % 2 == 0 else [text]
+    return [(part, index % 2 == 1) for index, part in enumerate(parts)]
+
+
+def name_finding_object(finding: Finding) -> str:
+    """Return "Deployment `web`". The namespace is omitted, as it often differs by environment."""
+    if "/" not in finding.object:
+        return f"`{finding.object}`"
+    kind, *_, name = finding.object.split("/")
+    return reword_titles(f"{kind}/{name}")
+
+
+def is_restart(finding: Finding) -> bool:
+    """Return whether a finding only notes that a workload restarts."""
+    return finding.severity is Severity.NOTE and finding.check == Check.RESTART
+
+
+def is_downtime(finding: Finding) -> bool:
+    """Return whether a finding notes that a workload is down while it restarts."""
+    is_note = finding.severity is Severity.NOTE
+    return is_note and finding.check == Check.DOWNTIME and bool(finding.reason)
 
 
 def is_failing(rollup: TargetRollup) -> bool:
@@ -116,57 +200,17 @@ def is_breaking(rollup: TargetRollup) -> bool:
     return any(finding.severity is Severity.BREAKS for finding in rollup.findings)
 
 
-def list_changes_without_failure(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the changes of the objects that no finding with the severity `fails` is about."""
-    titles = {finding.object for finding in rollup.findings if finding.severity is Severity.FAILS}
-    return [change for change in rollup.resources if change.title not in titles]
-
-
 def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the updates of immutable fields that no finding explains.
+    """Return the updates of immutable fields that no finding already reports.
 
-    A finding knows better whether the update fails: a Job, for example, may be gone by then.
+    A finding takes precedence, because it's more precise: a Job, for example, may be gone before
+    the update is applied.
     """
-    explained = {item.object for item in rollup.findings if item.check == Check.IMMUTABLE_FIELD}
-    changes = list_changes_without_failure(rollup)
-    return [change for change in changes if change.is_refused and change.title not in explained]
-
-
-def name_finding_object(finding: Finding) -> str:
-    """Return "Deployment `web`". Environments often have their own namespace, so it's left out."""
-    kind, *others = finding.object.split("/")
-    return reword_titles(f"{kind}/{others[-1]}") if others else f"`{finding.object}`"
-
-
-def _get_note(finding: Finding, rollup: TargetRollup) -> str:
-    """Return the name of the check, and who has overridden it."""
-    verdicts = (item for item in rollup.verdicts if item.is_finding and item.rule == finding.check)
-    overrides = map(format_denial_note, verdicts) if finding.severity is Severity.FAILS else ()
-    check = "" if finding.check == Check.NOT_CHECKED else finding.check
-    return ", ".join(filter(None, dict.fromkeys((check, *overrides))))
-
-
-def _make_line(finding: Finding, note: str) -> FindingLine:
-    severity, label = finding.severity, LABELS[finding.severity]
-    note = ", ".join(filter(None, (note, finding.validator)))  # one pair of brackets is enough
-    if severity is not Severity.FAILS and finding.check == Check.LOST_DATA:
-        severity, label, note = Severity.FAILS, LOSES_DATA, ""
-    elif severity is Severity.NOTE and finding.check in PRIVILEGE_CHECKS:
-        severity, label, note = Severity.BREAKS, MORE_PRIVILEGES, ""
-    elif finding.check == Check.NOT_CHECKED:
-        label = "Not checked" if is_preexisting_limit(finding) else "Not validated"
-    text = f": {reword_titles(finding.statement)}"
-    return FindingLine(
-        severity, label, text, note, finding.snippet, is_downtime=is_downtime(finding)
-    )
-
-
-def is_downtime(finding: Finding) -> bool:
-    """Return whether a finding notes that a workload is down while it restarts."""
-    is_note = finding.severity is Severity.NOTE
-    return is_note and finding.check == Check.DOWNTIME and bool(finding.reason)
-
-
-def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
-    """Return a line for each finding of a result that has no target."""
-    return [_make_line(finding, finding.check) for finding in findings]
+    explained = {
+        finding.object
+        for finding in rollup.findings
+        if finding.severity is Severity.FAILS or finding.check == Check.IMMUTABLE_FIELD
+    }
+    return [
+        change for change in rollup.resources if change.is_refused and change.title not in explained
+    ]

@@ -36,7 +36,7 @@ from foretell.report.changes.target_status import (
     is_unknown,
 )
 from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
-from foretell.report.sections.alerts import loses_data
+from foretell.report.sections.deletions import loses_data
 from foretell.report.sections.diagnostics import name_cause
 from foretell.report.sections.findings import PRIVILEGE_CHECKS, list_unexplained_refusals
 from foretell.text.diff.fields import FieldAction

@@ -1,4 +1,9 @@
-"""Show the changes that are merged but not yet deployed, apart from a pull request's own."""
+"""Show changes that are merged but not yet deployed, separately from a pull request's own.
+
+If a cluster runs an older version than the target branch, its plan has differences that the pull
+request didn't cause. These become notes and collapsed diffs, one set for each *change group*
+(targets with identical changes).
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,6 +26,7 @@ def list_undeployed_notes(
             destinations.locate_applications(group.targets)
             or f" on {destinations.describe(group.targets)}"
         )
+
         first = group.targets[0]
         if first.has_changes:
             lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))

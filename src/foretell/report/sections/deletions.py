@@ -1,0 +1,143 @@
+"""Write the alerts for objects that are deleted, replaced, orphaned, stopped or can't be updated.
+
+Objects share a line if the same thing happens to them on the same clusters:
+
+    Loses data on prod: Namespace `wiki` is deleted, with everything in it
+    Deletes on prod and staging: Service `web` and ConfigMap `web`
+
+Each change first gets a *template*: a `FindingLine` whose `text` is only the part after the
+object's name. Equal templates are grouped, and then the clusters and the names are inserted.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterator, Sequence
+from typing import NamedTuple
+
+from foretell.model.finding import Check, Severity
+from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.result import Action, Effect, Impact, ResourceChange
+from foretell.model.rollup import TargetRollup
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.quoting import format_code
+from foretell.report.changes.sentences import join_objects, name_objects
+from foretell.report.sections.findings import (
+    LOSES_DATA,
+    FindingLine,
+    list_unexplained_refusals,
+)
+from foretell.text.wording import join_with_and
+
+_DELETES = "Deletes"
+_OBJECTS_PER_LINE = 5
+_MAX_SHORT_NAME_LENGTH = 70
+
+_MAX_NAMES_PER_NOTE = 10
+_CASCADE_WARNINGS = {
+    "Namespace": ", with everything in it",
+    "CustomResourceDefinition": ", with all objects of its kind",
+}
+_KINDS_THAT_MAY_KEEP_DATA = ("StatefulSet", "PersistentVolumeClaim")
+"""A StatefulSet's claims outlive it. If a claim's volume is deleted too, a finding reports that."""
+
+
+class _ObjectAlert(NamedTuple):
+    template: FindingLine
+    display_name: str
+    full_name: str  # distinguishes objects whose display names are shortened to the same text
+
+
+def list_deletion_lines(
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+    removed_applications: Container[str],
+) -> Iterator[FindingLine]:
+    """Yield the alerts. Plain deletions in `removed_applications` are expected, and get none."""
+    targets_by_alert = defaultdict[_ObjectAlert, list[TargetRollup]](list)
+    for rollup in targets:
+        for alert in _list_object_alerts(rollup, destinations, removed_applications):
+            targets_by_alert[alert].append(rollup)
+
+    names_by_line = defaultdict[tuple[FindingLine, str], list[str]](list)
+    for alert, affected in targets_by_alert.items():
+        where = destinations.locate_object(affected)
+        names_by_line[alert.template, where].append(alert.display_name)
+
+    for (template, where), names in names_by_line.items():
+        for objects in _join_names_per_line(template, names):
+            yield template._replace(text=f"{where}: {objects}{template.text}")
+
+
+def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
+    """Return whether the target deletes or replaces an object together with its data."""
+    if not is_destructive(change):
+        return False
+    if _has_loss_finding(rollup, change):
+        return True
+    return get_impact(change) is Impact.DATA_LOSS and change.kind not in _KINDS_THAT_MAY_KEEP_DATA
+
+
+def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
+    return any(
+        finding.check == Check.LOST_DATA and finding.object == change.title
+        for result in rollup.results
+        for finding in result.findings
+    )
+
+
+def _list_object_alerts(
+    rollup: TargetRollup, destinations: Destinations, removed_applications: Container[str]
+) -> Iterator[_ObjectAlert]:
+    # Rare kinds come first: if the list is cut, 1,000 ConfigMaps must not hide one NetworkPolicy.
+    kind_counts = Counter(change.kind for change in rollup.resources)
+    changes = sorted(
+        rollup.resources, key=lambda change: (rank_by_risk(change), kind_counts[change.kind])
+    )
+    refused = list_unexplained_refusals(rollup)
+
+    for change, name in zip(changes, name_objects(changes), strict=True):
+        template = _choose_template(rollup, change, is_refused=change in refused)
+        if template is None:
+            continue
+        is_expected = (
+            template.label == _DELETES
+            and destinations.name_application(rollup, change) in removed_applications
+        )
+        if not is_expected:
+            yield _ObjectAlert(template, display_name=name, full_name=change.name)
+
+
+def _choose_template(
+    rollup: TargetRollup, change: ResourceChange, *, is_refused: bool
+) -> FindingLine | None:
+    """Return the alert's template, or None if the change is harmless or a finding reports it."""
+    note = ", ".join(filter(None, (change.reason, *change.notes)))
+    if is_refused:
+        fields = join_with_and(list(map(format_code, change.immutable_fields)))
+        return FindingLine(Severity.BREAKS, "Can't update in place", f", because of {fields}")
+    if scales_to_zero(change):
+        return FindingLine(Severity.BREAKS, "Scales to 0", text="")
+    if change.effect is Effect.KEPT:
+        return FindingLine(Severity.NOTE, "Stays, but is no longer managed", text="", note=note)
+    if not is_destructive(change) or _has_loss_finding(rollup, change):
+        return None
+
+    is_replaced = change.action is Action.REPLACE
+    if loses_data(rollup, change):
+        verb = "replaced" if is_replaced else "deleted"
+        text = f" is {verb}{_CASCADE_WARNINGS.get(change.kind, '')}"
+        return FindingLine(Severity.FAILS, LOSES_DATA, text, note)
+
+    # A Job can't be updated, so releases routinely replace it.
+    severity = Severity.NOTE if change.kind == "Job" else Severity.BREAKS
+    return FindingLine(severity, "Replaces" if is_replaced else _DELETES, text="", note=note)
+
+
+def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> list[str]:
+    """Return the object list of each line. A note may omit names, but a warning lists them all."""
+    if template.severity is Severity.NOTE:
+        return [join_objects(names, _MAX_NAMES_PER_NOTE)]
+
+    # A line that is too long would be cut, and its last objects would be lost.
+    has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
+    size = 1 if template.label == LOSES_DATA or has_long_name else _OBJECTS_PER_LINE
+    return [join_with_and(names[start : start + size]) for start in range(0, len(names), size)]

@@ -1,0 +1,53 @@
+"""Write "About this plan": the plan's limitations that the base branch has too.
+
+Examples are a chart that calls `lookup`, and an object that can't be checked because its CRD is
+missing. The change doesn't cause them, so reports collapse them instead of showing alerts.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from foretell.model.diagnostic import describe_diagnostics
+from foretell.model.finding import is_preexisting_limit
+from foretell.model.rollup import TargetRollup
+from foretell.report.changes.sentences import join_objects, reword_titles
+from foretell.report.sections.findings import (
+    NOT_CHECKED,
+    name_finding_object,
+)
+
+_ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too")
+"""Any other first word of a sentence may be a name or a path, which must keep its case."""
+
+
+def list_preexisting_facts(targets: Sequence[TargetRollup]) -> list[str]:
+    """Return a sentence for each distinct pre-existing limitation."""
+    diagnostics = [
+        diagnostic
+        for rollup in targets
+        for diagnostic in rollup.diagnostics
+        if diagnostic.is_preexisting
+    ]
+    sentences = [*describe_diagnostics(diagnostics), *_describe_unchecked_objects(targets)]
+    return [_capitalize(reword_titles(sentence)) for sentence in sentences]
+
+
+def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str]:
+    """Yield a sentence for each reason, such as "Not checked: Cage `web`: no CRD"."""
+    names_by_reason: dict[str, list[str]] = {}
+    for rollup in targets:
+        for finding in filter(is_preexisting_limit, rollup.findings):
+            names = names_by_reason.setdefault(finding.reason, [])
+            is_about_object = finding.message != finding.reason
+            if is_about_object:
+                names.append(name_finding_object(finding))
+
+    for reason, names in names_by_reason.items():
+        objects = join_objects(list(dict.fromkeys(names)))
+        yield ": ".join(filter(None, (NOT_CHECKED, objects, reason)))
+
+
+def _capitalize(sentence: str) -> str:
+    first_word, space, rest = sentence.partition(" ")
+    if first_word in _ORDINARY_FIRST_WORDS:
+        return first_word.capitalize() + space + rest
+    return sentence
