@@ -52,7 +52,7 @@ from foretell.report.sections.findings import (
     name_finding_object,
     sort_lines,
 )
-from foretell.report.sections.headline import write_headline
+from foretell.report.sections.headline.choose import write_headline
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.text.wording import abbreviate_hashes, format_count, join_with_and

@@ -20,7 +20,7 @@ from foretell.report.html.files import render_plan_file
 from foretell.report.layout import ReportLayout
 from foretell.report.sections import object_table, target_tables
 from foretell.report.sections.cells import Cell, CellPart, Column
-from foretell.report.sections.headline import summarize_plan
+from foretell.report.sections.headline.counts import summarize_plan
 from foretell.text.diff.unified import diff_texts
 from foretell.text.invisible import INVISIBLE
 from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target

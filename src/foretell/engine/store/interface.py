@@ -62,7 +62,7 @@ from foretell.model.result import (
 from foretell.model.rollup import TargetState
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
 from foretell.model.verdict import Verdict
-from foretell.report.sections.headline import Headline
+from foretell.report.sections.headline.model import Headline
 from foretell.system.clock import Clock
 from foretell.system.rate_limit import RateLimiter
 

@@ -8,7 +8,7 @@ from typing import Protocol
 from foretell.engine.store.rows import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.summary import Summary
-from foretell.report.sections.headline import Headline
+from foretell.report.sections.headline.model import Headline
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,7 +66,7 @@ from foretell.report.document.schema import (
     VersionRefDocument,
 )
 from foretell.report.layout import ReportLayout
-from foretell.report.sections.headline import Headline
+from foretell.report.sections.headline.model import Headline
 from foretell.text.exact_json import replace_surrogates
 
 

@@ -19,7 +19,7 @@ from foretell.report.diffs.versions import (
     describe_version_bumps,
 )
 from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
-from foretell.report.sections.headline import DisplayStatus
+from foretell.report.sections.headline.model import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
 

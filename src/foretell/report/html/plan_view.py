@@ -33,8 +33,8 @@ from foretell.report.changes.updates import find_new_versions
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.cells import Cell
-from foretell.report.sections.findings import FindingLine, is_breaking
-from foretell.report.sections.headline import DisplayStatus, changes_immutable_field
+from foretell.report.sections.findings import FindingLine, changes_immutable_field, is_breaking
+from foretell.report.sections.headline.model import DisplayStatus
 from foretell.report.sections.object_table import ChangeRow, describe_action
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.text.invisible import escape_invisible

@@ -64,7 +64,7 @@ from foretell.report.markdown.truncation import (
 )
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.findings import LABELS, is_breaking, is_failing
-from foretell.report.sections.headline import summarize_plan
+from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.target_tables import count_violations
 from foretell.text.wording import format_count, join_names, pluralize
 

@@ -1,4 +1,4 @@
 """Write the sections of a report, independently of the output format.
 
-Start reading at `headline.py`.
+Start reading at `headline/`.
 """

@@ -200,6 +200,11 @@ def is_breaking(rollup: TargetRollup) -> bool:
     return any(finding.severity is Severity.BREAKS for finding in rollup.findings)
 
 
+def changes_immutable_field(rollup: TargetRollup) -> bool:
+    """Return whether the target updates an immutable field, and no finding reports that."""
+    return bool(list_unexplained_refusals(rollup))
+
+
 def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
     """Return the updates of immutable fields that no finding already reports.
 

@@ -8,7 +8,7 @@ from foretell.engine.store.rows import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
-from foretell.report.sections.headline import Headline
+from foretell.report.sections.headline.model import Headline
 from foretell.server.store.codec import decode, dump, load
 from foretell.server.store.plans import HISTORY_RETENTION
 from foretell.server.store.rows import decode_plan

@@ -34,7 +34,7 @@ from foretell.model.rollup import (
     arrange_targets,
 )
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
-from foretell.report.sections.headline import Headline
+from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load
 from foretell.server.store.inventory import decode_plan_inputs

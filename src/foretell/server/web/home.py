@@ -14,7 +14,8 @@ from foretell.model.pull_request import PullRequest
 from foretell.model.summary import Conclusion, Summary, choose_conclusion
 from foretell.report.html.paging import select_page
 from foretell.report.html.plan_view import Query
-from foretell.report.sections.headline import DisplayStatus, Headline, summarize_plan
+from foretell.report.sections.headline.counts import summarize_plan
+from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.services import get_services
 from foretell.server.web.base import authenticate, render_response
 

@@ -16,7 +16,8 @@ from foretell.errors import InvalidRequest
 from foretell.model.summary import Summary
 from foretell.report.html.paging import select_page
 from foretell.report.html.plan_view import Query
-from foretell.report.sections.headline import DisplayStatus, Headline, summarize_plan
+from foretell.report.sections.headline.counts import summarize_plan
+from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.responses import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets

@@ -1,0 +1,110 @@
+"""Choose the headline of a report.
+
+A notification shows only this line, so it's one clause about the most urgent fact. The first form
+that fits is used:
+
+    1. a problem           web will fail on staging (and 2 other problems)
+    2. a change            web 1.8.2 → 1.9.0 on prod (partly unknown)
+    3. an unknown result   Can't tell what changes in web: an input is encrypted
+    4. none of these       No changes
+
+docs/reference/reports.md lists all forms. Keep it in sync with the code.
+"""
+
+from collections.abc import Sequence
+
+from foretell.model.commit import CommitReport
+from foretell.model.plan import PlanStatus
+from foretell.model.summary import TargetCategory, classify_target
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.destinations import (
+    Destinations,
+)
+from foretell.report.changes.target_status import fails_on_assumption, is_unknown
+from foretell.report.sections.diagnostics import name_cause
+from foretell.report.sections.headline.changes import describe_main_change
+from foretell.report.sections.headline.context import (
+    HeadlineContext,
+    Occurrence,
+    join_files,
+)
+from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
+from foretell.report.sections.headline.model import DisplayStatus, Headline
+from foretell.report.sections.headline.problems import list_problems
+from foretell.text.wording import format_count
+
+
+def write_headline(
+    report: CommitReport, destinations: Destinations, applications: Sequence[ApplicationChange]
+) -> Headline:
+    """Return the first line of a commit's report, or of a plan's page."""
+    if len(report.plans) == 1:
+        (plan,) = report.plans
+        if plan.status is not PlanStatus.COMPLETED:
+            return summarize_plan(plan.status, plan.reason, plan.summary)
+    if report.is_computing:
+        return summarize_plan(PlanStatus.COMPUTING, reason=None, summary=report.summary)
+
+    # An undeployed target only lags behind the target branch, which this commit doesn't cause.
+    targets = [
+        rollup for rollup in report.targets if rollup.is_affected and not rollup.is_undeployed
+    ]
+    return _choose_form(HeadlineContext(report, destinations, targets, applications))
+
+
+def _choose_form(context: HeadlineContext) -> Headline:
+    problems = list_problems(context)
+    unknown = _describe_unknown(context)
+    headline = problems[0].headline if problems else describe_main_change(context)
+    if headline is None:
+        return unknown or _describe_empty_result(context)
+
+    problem_count = sum(problem.distinct_count for problem in problems)
+    if problem_count > 1:
+        return headline.append(f" (and {format_count(problem_count - 1, 'other problem')})")
+    if unknown:
+        return headline.append(" (partly unknown)")
+    return headline
+
+
+def _describe_unknown(context: HeadlineContext) -> Headline | None:
+    """Describe the targets or files whose effect is unknown, unless they count as problems."""
+    unknown = [
+        rollup
+        for rollup in context.targets
+        if is_unknown(rollup) and not fails_on_assumption(rollup)
+    ]
+    if unknown:
+        subject = context.name_subject([Occurrence(rollup) for rollup in unknown])
+        headline = Headline(f"Can't tell what changes in {subject.text}", DisplayStatus.UNKNOWN)
+        headline = context.add_destination(headline, unknown)
+        first_cause = next(filter(None, map(name_cause, unknown)), None)
+        return headline.append(f": {first_cause}") if first_cause else headline
+
+    paths = [file.path for file in context.report.uncovered_files if not file.blocks]
+    if paths:
+        text = f"Can't tell what changes: no plan covers {join_files(paths)}"
+        return Headline(text, DisplayStatus.UNKNOWN)
+    return None
+
+
+def _describe_empty_result(context: HeadlineContext) -> Headline:
+    """Return "No changes", after ruling out the cases in which that would be misleading."""
+    report = context.report
+    if report.inventory_changes:
+        return Headline("The inventory changes", DisplayStatus.CHANGED)
+    if not report.plans:
+        return Headline("There is no deployment to plan", DisplayStatus.UNKNOWN)
+
+    unsupported = [
+        Occurrence(rollup)
+        for rollup in context.targets
+        if classify_target(rollup) is TargetCategory.UNSUPPORTED
+    ]
+    if unsupported:
+        headline = context.write_clause(unsupported, "can't be planned")
+        return headline.with_status(DisplayStatus.UNSUPPORTED)
+
+    if any(rollup.is_undeployed for rollup in report.targets):
+        return Headline("No changes from this pull request", DisplayStatus.UNCHANGED)
+    return describe_no_change(report.summary)

@@ -1,0 +1,112 @@
+"""The inputs and the phrases that all forms of the headline share.
+
+Most headlines have the shape SUBJECT VERB DESTINATION, as in "orders and menu will fail on prod".
+The subject names applications or Terraform stacks, and the destination names the clusters or
+environments. Both are derived from *targets*, the units that were planned.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from foretell.model.commit import CommitReport
+from foretell.model.result import ResourceChange
+from foretell.model.rollup import TargetRollup
+from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.destinations import Destinations, join_applications
+from foretell.report.changes.quoting import format_code
+from foretell.report.sections.findings import PRIVILEGE_CHECKS
+from foretell.report.sections.headline.model import Headline
+from foretell.text.wording import format_count
+
+WITH_OTHER_CHANGES = ", with other changes"
+
+
+class Occurrence(NamedTuple):
+    """A target on which something happens, and the changed object concerned, if there is one.
+
+    The object identifies the application if the target deploys several.
+    """
+
+    rollup: TargetRollup
+    change: ResourceChange | None = None
+
+
+class HeadlineSubject(NamedTuple):
+    """The grammatical subject of a headline, such as "orders and menu"."""
+
+    text: str
+    is_plural: bool
+
+    def with_verb(self, singular: str, plural: str) -> str:
+        """Return the subject, followed by the verb form that agrees with it."""
+        return f"{self.text} {plural if self.is_plural else singular}"
+
+
+@dataclass(frozen=True)
+class HeadlineContext:
+    """The report that a headline summarizes.
+
+    Attributes:
+        targets: The targets that the commit affects.
+        applications: Their changes, grouped by application, the most dangerous first.
+    """
+
+    report: CommitReport
+    destinations: Destinations
+    targets: Sequence[TargetRollup]
+    applications: Sequence[ApplicationChange]
+
+    def write_clause(
+        self, occurrences: Sequence[Occurrence], verb: str, *, plural: str | None = None
+    ) -> Headline:
+        """Return "web VERB on staging". Pass `plural` if the verb has a different plural form."""
+        text = self.name_subject(occurrences).with_verb(verb, plural or verb)
+        return self.add_destination(Headline(text), [rollup for rollup, _ in occurrences])
+
+    def name_subject(self, occurrences: Sequence[Occurrence]) -> HeadlineSubject:
+        """Return the applications that the occurrences belong to."""
+        names = []
+        for rollup, change in occurrences:
+            if change:
+                names.append(self.destinations.name_application(rollup, change))
+            else:
+                names += self.destinations.name_applications([rollup])
+        return make_subject(names, [rollup for rollup, _ in occurrences])
+
+    def add_destination(
+        self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
+    ) -> Headline:
+        """Append a phrase such as " on prod", unless the destination needs no name."""
+        destination = self.destinations.locate(targets, preposition=preposition)
+        return headline.append(destination)._replace(destination=destination)
+
+    def add_ending(self, headline: Headline, ending: str = "") -> Headline:
+        """Append ", with more privileges" if any target gains some, and otherwise `ending`."""
+        gains_privileges = any(
+            finding.check in PRIVILEGE_CHECKS
+            for rollup in self.targets
+            for finding in rollup.findings
+        )
+        return headline.append(", with more privileges" if gains_privileges else ending)
+
+
+def make_subject(names: Iterable[str], targets: Sequence[TargetRollup]) -> HeadlineSubject:
+    """Join application names. A long list ends with "3 other applications" or "3 other stacks"."""
+    distinct = list(dict.fromkeys(names))
+    noun = "stack" if all(map(is_stack, targets)) else "application"
+    return HeadlineSubject(join_applications(distinct, noun), is_plural=len(distinct) > 1)
+
+
+def list_targets(applications: Iterable[ApplicationChange]) -> list[TargetRollup]:
+    """Return the targets on which the applications change, possibly with duplicates."""
+    return [rollup for application in applications for rollup in application.targets]
+
+
+def join_files(paths: Sequence[str]) -> str:
+    """Name the first file, and count the others."""
+    first = format_code(paths[0])
+    if len(paths) == 1:
+        return first
+    return f"{first} and {format_count(len(paths) - 1, 'other file')}"

@@ -1,0 +1,234 @@
+"""The headlines for problems: a blocked change, lost data, or something that breaks.
+
+The most urgent problem becomes the headline, and the others are only counted:
+"web will fail on staging (and 2 other problems)".
+
+A `TargetRollup` holds the results for one cluster, application or stack. Its *findings* come from
+the built-in checks. Its *verdicts* record whether a policy rule or a check blocks the change.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from foretell.model.finding import Check, Finding, Severity
+from foretell.model.impact import (
+    qualify_kind,
+)
+from foretell.model.result import ResourceChange, Status
+from foretell.model.rollup import TargetRollup
+from foretell.model.verdict import VerdictStatus
+from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.destinations import join_applications
+from foretell.report.changes.quoting import quote_name
+from foretell.report.changes.target_status import fails_on_assumption, has_render_finding
+from foretell.report.sections.deletions import loses_data
+from foretell.report.sections.findings import list_unexplained_refusals
+from foretell.report.sections.headline.changes import describe_removal
+from foretell.report.sections.headline.context import (
+    HeadlineContext,
+    Occurrence,
+    join_files,
+)
+from foretell.report.sections.headline.model import DisplayStatus, Headline
+
+_DATA_NOUNS = (
+    (re.compile(r"^namespace$"), "the namespace"),
+    (re.compile(r"^custom_resource_definition$"), "the CRD"),
+    (re.compile(r"(?i)bucket"), "the bucket"),
+    (re.compile(r"(?i)volume|disk"), "the volume"),
+    (re.compile(r"(?i)database|postgres|sql|rds|db_|_db"), "the database"),
+)
+"""The noun for an object that holds data. The first pattern that matches its kind is used."""
+_CONTAINER_KINDS = ("Namespace", "CustomResourceDefinition")
+
+
+class HeadlineProblem(NamedTuple):
+    """A candidate for the headline, and the number of distinct problems that it stands for."""
+
+    headline: Headline
+    distinct_count: int = 1
+
+
+class _Loss(NamedTuple):
+    rollup: TargetRollup
+    change: ResourceChange
+
+
+def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
+    """Return the report's problems, the most urgent first."""
+    return [
+        *_list_blocking_findings(context),
+        *_list_rule_failures(context),
+        *_list_planning_failures(context),
+        *_list_data_losses(context),
+        *_list_breakages(context),
+    ]
+
+
+# Problems that block the change
+
+
+def _list_blocking_findings(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    occurrences, count = _collect_findings(context, _is_blocking)
+    if occurrences:
+        headline = context.write_clause(occurrences, "will fail")
+        yield HeadlineProblem(headline.with_status(DisplayStatus.BLOCKED), count)
+
+
+def _is_blocking(rollup: TargetRollup, finding: Finding) -> bool:
+    if finding.severity is not Severity.FAILS:
+        return False
+    return any(
+        verdict.is_finding and verdict.blocks and verdict.rule == finding.check
+        for verdict in rollup.verdicts
+    )
+
+
+def _collect_findings(
+    context: HeadlineContext, matches: Callable[[TargetRollup, Finding], bool]
+) -> tuple[list[Occurrence], int]:
+    """Return the occurrences of the matching findings, and the number of distinct messages."""
+    occurrences = []
+    messages = set()
+    for rollup in context.targets:
+        for finding in rollup.findings:
+            if matches(rollup, finding):
+                changes = (change for change in rollup.resources if change.title == finding.object)
+                occurrences.append(Occurrence(rollup, next(changes, None)))
+                messages.add(finding.message)
+    return occurrences, len(messages)
+
+
+def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    targets_by_failure: dict[tuple[str, VerdictStatus], list[TargetRollup]] = {}
+    for rollup in context.targets:
+        for verdict in rollup.verdicts:
+            has_failed = verdict.blocks or verdict.status is VerdictStatus.ERRORED
+            if has_failed and not verdict.is_finding:
+                targets_by_failure.setdefault((verdict.rule, verdict.status), []).append(rollup)
+
+    for (rule, status), targets in targets_by_failure.items():
+        verb = "can't evaluate" if status is VerdictStatus.ERRORED else "denies"
+        applications = context.name_subject([Occurrence(rollup) for rollup in targets]).text
+        text = f"The rule {quote_name(rule)} {verb} {applications}"
+        headline = Headline(text, DisplayStatus.BLOCKED)
+        yield HeadlineProblem(context.add_destination(headline, targets))
+
+
+def _list_planning_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    errored = [rollup for rollup in context.targets if rollup.status is Status.ERRORED]
+    if errored:
+        verb = "can't be planned" if any(map(is_stack, errored)) else "can't be rendered"
+        headline = context.write_clause([Occurrence(rollup) for rollup in errored], verb)
+        yield HeadlineProblem(headline.with_status(DisplayStatus.ERRORED))
+
+    failed_deployments = [plan.deployment_name for plan in context.report.failed_plans]
+    if failed_deployments:
+        text = f"{join_applications(failed_deployments)} can't be planned"
+        yield HeadlineProblem(Headline(text, DisplayStatus.ERRORED))
+
+    blocking_paths = [file.path for file in context.report.blocking_files]
+    if blocking_paths:
+        text = f"No rule can check {join_files(blocking_paths)}"
+        yield HeadlineProblem(Headline(text, DisplayStatus.BLOCKED))
+
+
+# Lost data
+
+
+def _list_data_losses(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    losses = [
+        _Loss(rollup, change)
+        for rollup in context.targets
+        for change in rollup.resources
+        if loses_data(rollup, change)
+    ]
+    if not losses:
+        return
+
+    # Prefer an object that holds data itself, such as a volume, to the Namespace around it.
+    main_loss = next(
+        (loss for loss in losses if loss.change.kind not in _CONTAINER_KINDS), losses[0]
+    )
+    name = context.destinations.name_application(main_loss.rollup, main_loss.change)
+    removed = [application for application in context.applications if application.is_removed]
+    if any(application.name == name for application in removed):
+        removed.sort(key=lambda application: application.name != name)  # name this one first
+        yield _describe_removal_with_data(context, removed, main_loss.change, losses)
+    else:
+        yield _describe_lost_object(context, name, main_loss.change, losses)
+
+
+def _describe_removal_with_data(
+    context: HeadlineContext,
+    removed: Sequence[ApplicationChange],
+    main_change: ResourceChange,
+    losses: Sequence[_Loss],
+) -> HeadlineProblem:
+    """Return "wiki is removed from 3 clusters, with its data"."""
+    headline = describe_removal(context, removed)
+    if main_change.kind != "Namespace":
+        pronoun = "their" if len(removed) > 1 else "its"
+        headline = headline.append(f", with {pronoun} data")
+
+    removed_names = {application.name for application in removed}
+    lost_elsewhere = {
+        change.short_title
+        for rollup, change in losses
+        if context.destinations.name_application(rollup, change) not in removed_names
+    }
+    return HeadlineProblem(headline, distinct_count=1 + len(lost_elsewhere))
+
+
+def _describe_lost_object(
+    context: HeadlineContext, application: str, change: ResourceChange, losses: Sequence[_Loss]
+) -> HeadlineProblem:
+    """Return "shop loses the database orders on prod"."""
+    kind = qualify_kind(change)
+    noun = next((noun for pattern, noun in _DATA_NOUNS if pattern.search(kind)), "the data of")
+    # Shorten a Terraform address: `module.db.aws_db_instance.orders` becomes `orders`.
+    _, _, object_name = change.name.rpartition(f"{change.kind}.")
+    text = f"{quote_name(application)} loses {noun} {quote_name(object_name)}"
+
+    targets = [loss.rollup for loss in losses if loss.change.short_title == change.short_title]
+    headline = context.add_destination(Headline(text, DisplayStatus.DELETES), targets)
+    lost_objects = {loss.change.short_title for loss in losses}
+    return HeadlineProblem(headline, distinct_count=len(lost_objects))
+
+
+# Other problems that don't block the change
+
+
+def _list_breakages(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    occurrences, count = _collect_findings(context, _is_breaking)
+    if occurrences:
+        headline = context.write_clause(occurrences, "breaks", plural="break")
+        yield HeadlineProblem(headline.with_status(DisplayStatus.DELETES), count)
+
+    # These targets were only assumed to be deployed, so their render errors don't block.
+    failing = [
+        Occurrence(rollup)
+        for rollup in context.targets
+        if fails_on_assumption(rollup) and not has_render_finding(rollup)
+    ]
+    if failing:
+        headline = context.write_clause(failing, "can't be rendered")
+        yield HeadlineProblem(headline.with_status(DisplayStatus.ERRORED))
+
+    refused = [
+        Occurrence(rollup, change)
+        for rollup in context.targets
+        for change in list_unexplained_refusals(rollup)
+    ]
+    if refused:
+        headline = context.write_clause(refused, "can't be updated in place")
+        yield HeadlineProblem(headline.with_status(DisplayStatus.IMMUTABLE))
+
+
+def _is_breaking(rollup: TargetRollup, finding: Finding) -> bool:
+    """Return whether a finding is a problem, and isn't already counted as blocking or lost data."""
+    if finding.severity is Severity.NOTE or finding.check == Check.LOST_DATA:
+        return False
+    return not any(verdict.blocks and verdict.rule == finding.check for verdict in rollup.verdicts)

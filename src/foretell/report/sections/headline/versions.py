@@ -1,0 +1,163 @@
+"""The headlines for a new chart or image version.
+
+    cert-manager v1.21.0 → v1.21.1 on prod
+    traefik 40.0.0 → 41.0.0 on prod, with other changes
+    web goes to 2.0.1 on dev and prod                         (the old versions differ)
+    db changes on prod, with other changes also on staging    (only staging gets the version)
+
+A version bump looks harmless, so the headline must not hide anything else behind it. It names only
+the *destinations* (clusters or environments) that get the version, and mentions other changes.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from foretell.model.impact import (
+    MINOR_RANK,
+    rank_by_risk,
+)
+from foretell.model.result import ResourceChange
+from foretell.model.rollup import TargetRollup
+from foretell.model.versions import NewVersions, is_checksum
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.quoting import quote_name
+from foretell.report.changes.sentences import format_update, is_named_by
+from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
+from foretell.report.sections.headline.context import (
+    WITH_OTHER_CHANGES,
+    HeadlineContext,
+    Occurrence,
+    list_targets,
+    make_subject,
+)
+from foretell.report.sections.headline.model import Headline
+from foretell.text.stages import rank_stage
+
+
+def describe_new_version(context: HeadlineContext) -> Headline | None:
+    """Return a headline if all updated applications go to the same version, and otherwise None."""
+    updates: dict[ApplicationChange, Update] = {}
+    for application in context.applications:
+        if update := _choose_main_update(application):
+            updates[application] = update
+    if len({update.new for update in updates.values()}) != 1:
+        return None
+
+    updated_targets = [
+        rollup
+        for application, update in updates.items()
+        for rollup in application.list_targets_with(update)
+    ]
+    changes = [
+        change
+        for application in context.applications
+        for change in application.changes
+        if change.is_object
+    ]
+    versions = find_new_versions(changes)
+
+    # A configuration change on prod matters more than a new version on staging.
+    if occurrences := _find_changes_in_later_stages(context, updated_targets, versions):
+        headline = context.write_clause(occurrences, "changes", plural="change")
+        named_targets = [rollup for rollup, _ in occurrences]
+        return context.add_ending(headline, _describe_other_changes(context, named_targets))
+
+    headline = context.add_destination(_format_updates(updates, updated_targets), updated_targets)
+    has_other_changes = (
+        any(_changes_more_than_versions(change, versions) for change in changes)
+        or _list_changed_elsewhere(context, updated_targets)
+        or any(_has_other_version(application, update) for application, update in updates.items())
+    )
+    ending = _describe_other_changes(context, updated_targets) if has_other_changes else ""
+    return context.add_ending(headline, ending)
+
+
+def _choose_main_update(application: ApplicationChange) -> Update | None:
+    """Prefer a major upgrade, then a chart, and then an update named after the application."""
+
+    def rank(update: Update) -> tuple[bool, ...]:
+        return update.is_major, update in application.charts, is_named_by(update, application.name)
+
+    return max((*application.charts, *application.images), key=rank, default=None)
+
+
+def _format_updates(
+    updates: Mapping[ApplicationChange, Update], targets: Sequence[TargetRollup]
+) -> Headline:
+    """Return "web 1.0 → 1.1", or "web goes to 1.1" if the old versions differ."""
+    first_application, update = next(iter(updates.items()))
+    subject = make_subject((application.name for application in updates), targets)
+    has_one_name = all(other.name == update.name for other in updates.values())
+
+    prefix = subject.text
+    if not update.name:  # the image is replaced by a different one
+        prefix += ": image"
+    elif has_one_name and (subject.is_plural or not is_named_by(update, first_application.name)):
+        prefix += f": {quote_name(update.name)}"  # "shop: redis 7.2 → 7.4"
+
+    if len(_collect_old_versions(updates)) > 1:
+        verb = "goes" if has_one_name else "go"
+        return Headline(f"{prefix} {verb} to {quote_name(update.new)}")
+    return Headline(f"{prefix} {format_update(update, update.name)}", new_value=update.new)
+
+
+def _collect_old_versions(updates: Mapping[ApplicationChange, Update]) -> set[str]:
+    """Return the versions that the new one replaces, in all destinations. `v1.0` equals `1.0`."""
+    old_versions = set[str]()
+    for application, update in updates.items():
+        peers = application.charts if update in application.charts else application.images
+        old_versions.update(peer.old.lstrip("v") for peer in peers if peer.new == update.new)
+    return old_versions
+
+
+def _find_changes_in_later_stages(
+    context: HeadlineContext, updated_targets: Sequence[TargetRollup], versions: NewVersions
+) -> list[Occurrence]:
+    """Return the significant changes that are closer to production than the new version."""
+    updated_stage = max(map(_rank_destination, updated_targets))
+    elsewhere = _list_changed_elsewhere(context, updated_targets)
+    later_targets = [rollup for rollup in elsewhere if _rank_destination(rollup) > updated_stage]
+    return [
+        Occurrence(rollup, change)
+        for rollup in later_targets
+        for change in rollup.resources
+        if rank_by_risk(change) < MINOR_RANK and _changes_more_than_versions(change, versions)
+    ]
+
+
+def _rank_destination(rollup: TargetRollup) -> int:
+    """Return a number that is highest for production, and 0 if no name suggests a stage."""
+    target = rollup.target
+    return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
+
+
+def _describe_other_changes(context: HeadlineContext, named: Sequence[TargetRollup]) -> str:
+    """Return ", with other changes", plus " also on dev" for destinations that aren't named yet."""
+    elsewhere = _list_changed_elsewhere(context, named)
+    return WITH_OTHER_CHANGES + context.destinations.locate(elsewhere, preposition="also on")
+
+
+def _list_changed_elsewhere(
+    context: HeadlineContext, named: Sequence[TargetRollup]
+) -> list[TargetRollup]:
+    """Return the changed targets that share no destination with the `named` ones."""
+    named_destinations = set(context.destinations.list_names(named))
+    return [
+        rollup
+        for rollup in list_targets(context.applications)
+        if named_destinations.isdisjoint(context.destinations.list_names([rollup]))
+    ]
+
+
+def _changes_more_than_versions(change: ResourceChange, versions: NewVersions) -> bool:
+    if not change.is_object_update or change.immutable_fields:
+        return True
+
+    # A checksum is attributed to the new version only if something else in the object changes too.
+    if all(map(is_checksum, change.fields)):
+        return True
+    return any(not is_checksum(field) for field in list_other_fields(change, versions))
+
+
+def _has_other_version(application: ApplicationChange, update: Update) -> bool:
+    """Return whether there is a second new version. Images count only if no chart is updated."""
+    return any(other.new != update.new for other in application.charts or application.images)
