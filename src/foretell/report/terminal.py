@@ -17,9 +17,10 @@ from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.counts import count_charts
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import DiffLine, format_diff_lines
-from foretell.report.layout import CHANGE_AND_DESTINATION_COLUMNS, MAX_ITEMS, ReportLayout
+from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.sections.approvals import APPROVALS, list_approvals
 from foretell.report.sections.cells import Cell, Column
+from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.highlights import list_highlights
 from foretell.text.diff.hunks import sort_hunks_by_line

@@ -1,4 +1,19 @@
 """Write the sections of a report, independently of the output format.
 
-Start reading at `headline/`.
+`report/layout.py` assembles a commit's report from these, top to bottom:
+
+    headline/          the first line
+    alerts.py          problems, with `findings.py`, `verdicts.py`, `deletions.py`, `diagnostics.py`
+    files.py           failed plans, and changed files that no plan covers
+    effects.py         restarts and downtime
+    change_table.py    each distinct change, and the clusters that get it
+    undeployed.py      changes that are merged, but not yet deployed
+    commit_diffs.py    the titles of diffs, and which ones are omitted or collapsed
+    preexisting.py     "About this plan"
+    footer.py          the last line, with `baselines.py`
+
+The output formats use `target_tables.py`, `object_table.py`, `highlights.py` and `approvals.py`
+directly. All tables are built from the types in `cells.py`.
+
+Start reading at `alerts.py`.
 """

@@ -67,6 +67,11 @@ def list_deletion_lines(
             yield template._replace(text=f"{where}: {objects}{template.text}")
 
 
+def is_deleted_or_kept(change: ResourceChange) -> bool:
+    """Return whether an object is deleted, or is left in place but no longer managed."""
+    return change.effect in (Effect.DELETED, Effect.KEPT)
+
+
 def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
     """Return whether the target deletes or replaces an object together with its data."""
     if not is_destructive(change):

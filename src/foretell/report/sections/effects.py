@@ -1,0 +1,72 @@
+"""Write the sentences about restarts, and the sentence that follows "No changes"."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from foretell.model.rollup import TargetRollup
+from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import (
+    join_objects,
+)
+from foretell.report.sections.findings import (
+    is_downtime,
+    is_restart,
+    name_finding_object,
+)
+from foretell.text.wording import format_count
+
+
+def describe_restarts(
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+    *,
+    skip_changed_objects: bool,
+    name_destinations: bool,
+    limit: int,
+) -> list[str]:
+    """Return a sentence for each workload with downtime, and one for all other restarts.
+
+    Args:
+        skip_changed_objects: Omit the plain restarts of workloads whose own manifest changes.
+        name_destinations: Name the clusters on which a workload is down.
+        limit: The maximum number of sentences about downtime.
+    """
+    restarting = []
+    targets_by_downtime = defaultdict[tuple[str, str], list[TargetRollup]](list)
+    for rollup in targets:
+        skipped = {change.title for change in rollup.resources} if skip_changed_objects else set()
+        for finding in rollup.findings:
+            if is_restart(finding) and finding.object not in skipped:
+                restarting.append(name_finding_object(finding))
+            elif is_downtime(finding):
+                targets_by_downtime[name_finding_object(finding), finding.reason].append(rollup)
+
+    sentences = []
+    described = set()
+    for (name, reason), affected in list(targets_by_downtime.items())[:limit]:
+        where = destinations.locate(affected) if name_destinations else ""
+        sentences.append(f"{name} restarts{where}, and is down while it does, because {reason}.")
+        described.add(name)
+
+    others = [name for name in dict.fromkeys(restarting) if name not in described]
+    if others:
+        verb = "restart" if len(others) > 1 else "restarts"
+        sentences.append(f"{join_objects(others)} {verb}.")
+    return sentences
+
+
+def explain_no_changes(
+    targets: Sequence[TargetRollup], destinations: Destinations, file_count: int
+) -> str:
+    """Return "14 files changed, and all 6 clusters render the same objects as before"."""
+    if all(map(is_stack, targets)):
+        clause = f"Terraform plans nothing on {destinations.describe(targets)}."
+    elif len(destinations.list_names(targets)) > 1:
+        clause = f"{destinations.describe(targets, counts=True)} render the same objects as before."
+    else:
+        clause = f"{destinations.describe(targets)} renders the same objects as before."
+
+    if file_count:
+        return f"{format_count(file_count, 'file')} changed, and {clause}"
+    return clause.replace("all ", "All ", 1)

@@ -1,0 +1,69 @@
+"""Write the last line of a report: "Routine · 43 other applications are unaffected · 04e7f92"."""
+
+from collections.abc import Sequence
+
+from foretell.model.commit import CommitReport, Risk
+from foretell.model.rollup import TargetRollup
+from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.destinations import Destinations
+from foretell.report.sections.files import describe_files
+from foretell.text.wording import abbreviate_hashes, format_count
+
+_SHORT_SHA_LENGTH = 7
+
+
+def write_footer(
+    report: CommitReport,
+    affected: Sequence[TargetRollup],
+    destinations: Destinations,
+    baselines: str,
+) -> str:
+    """Return the risk, the counts of unaffected applications and of files, and the revisions.
+
+    Args:
+        affected: The targets (clusters, applications or stacks) whose inputs the commit changes.
+        baselines: The result of `describe_baselines`.
+    """
+    parts = []
+    if report.risk:
+        parts.append("No risk" if report.risk is Risk.NONE else report.risk.capitalize())
+    parts.append(_describe_unaffected(report, affected, destinations))
+    if report.summary.suppressed:
+        parts.append(f"{report.summary.suppressed:,} suppressed")
+    parts.append(describe_files(report.files).removesuffix("."))
+
+    version = abbreviate_hashes(report.tag)
+    parts.append(version)
+    if report.github:
+        short_sha = report.github.sha[:_SHORT_SHA_LENGTH]
+        if short_sha != version:
+            parts.append(short_sha)
+    if baselines:
+        parts.append(f"compared with {baselines}")
+    return " · ".join(filter(None, parts))
+
+
+def _describe_unaffected(
+    report: CommitReport, affected: Sequence[TargetRollup], destinations: Destinations
+) -> str:
+    """Count the applications that change nowhere, or else the clusters where nothing changes."""
+    # `has_changes` is None for an unknown result, which must not count as unchanged.
+    maybe_changed = [rollup for rollup in affected if rollup.has_changes is not False]
+    unchanged = [rollup for rollup in report.targets if rollup.has_changes is False]
+    if not report.summary.changed:
+        # The sentence below "No changes" already covers the targets that were rendered.
+        unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
+
+    names = set(map(destinations.name_application, unchanged))
+    names -= set(map(destinations.name_application, maybe_changed))
+    noun = "stack" if all(map(is_stack, unchanged)) else "application"
+    if not names:
+        names = set(destinations.list_names(unchanged))
+        names -= set(destinations.list_names(maybe_changed))
+        noun = destinations.choose_noun(unchanged)
+    if not names:
+        return ""
+
+    if affected:
+        noun = f"other {noun}"
+    return format_count(len(names), f"{noun} is", f"{noun}s are") + " unaffected"
