@@ -403,3 +403,13 @@ def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:
     findings = find(Severity.NOTE, Check.MORE_PRIVILEGES, f"{role} now allows `* *`")
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, findings=findings)))
     assert "ClusterRole `x is unchanged. Another role` now allows `* *`" in comment
+
+
+@pytest.mark.parametrize(
+    ("clusters", "start"),
+    [(["firewall"], "firewall renders"), (["a", "b", "c", "d"], "All 4 clusters render")],
+)
+def test_no_changes_keeps_the_case_of_a_name(clusters: list[str], start: str) -> None:
+    layout = ReportLayout(commit(Risk.NONE, *(deploy(f"prod/{name}") for name in clusters)))
+
+    assert layout.list_effects(lists_changes=False) == [f"{start} the same objects as before."]

@@ -69,4 +69,6 @@ def explain_no_changes(
 
     if file_count:
         return f"{format_count(file_count, 'file')} changed, and {clause}"
-    return clause.replace("all ", "All ", 1)
+    if clause.startswith("all "):  # any other lowercase first word may be a cluster's name
+        return "All " + clause.removeprefix("all ")
+    return clause
