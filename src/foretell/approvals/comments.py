@@ -16,14 +16,11 @@ from foretell.approvals.records import (
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.model.pull_request import Vote
 from foretell.model.result import abbreviate_plan_hashes
+from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
 from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
-from foretell.report.markdown.truncation import (
-    CollapsibleDiff,
-    append_diffs_within_limit,
-    join_lines_within_limit,
-)
+from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import pluralize
 

@@ -7,6 +7,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from foretell.model.summary import Conclusion, choose_conclusion, summarize
+from foretell.report.markdown.budget import compute_fair_share
 from foretell.report.markdown.check import (
     CHECK_LIMIT,
     NAME_LIMIT,
@@ -14,7 +15,6 @@ from foretell.report.markdown.check import (
     make_target_check,
     truncate_with_hash,
 )
-from foretell.report.markdown.excerpts import compute_fair_share
 from tests.support.report.markdown import assert_well_formed, hostile_texts, seeds
 from tests.support.report.random_reports import RandomValues
 

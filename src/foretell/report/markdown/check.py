@@ -44,6 +44,7 @@ from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.destinations import Destinations
 from foretell.report.comparison import list_object_diffs
 from foretell.report.layout import ReportLayout
+from foretell.report.markdown.budget import render_within_budget
 from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -58,10 +59,7 @@ from foretell.report.markdown.table import (
     format_target_table,
     join_target_names,
 )
-from foretell.report.markdown.truncation import (
-    format_truncated_diff,
-    render_within_budget,
-)
+from foretell.report.markdown.truncation import format_truncated_diff
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.findings import LABELS, is_breaking, is_failing
 from foretell.report.sections.headline.counts import summarize_plan

@@ -27,6 +27,7 @@ from foretell.report.changes.counts import count_charts
 from foretell.report.changes.destinations import Destinations
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_html, escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_finding_lines, format_text
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
@@ -41,7 +42,6 @@ from foretell.report.markdown.truncation import (
     append_diffs_within_limit,
     describe_omitted_diffs,
     format_diff_block,
-    join_lines_within_limit,
 )
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.approvals import APPROVALS, list_approvals

@@ -9,6 +9,7 @@ from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
+from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
     escape_inline,
@@ -24,11 +25,7 @@ from foretell.report.markdown.findings import (
 )
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
-from foretell.report.markdown.truncation import (
-    CollapsibleDiff,
-    append_diffs_within_limit,
-    join_lines_within_limit,
-)
+from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.wording import abbreviate_hashes, format_count, join_names

@@ -6,6 +6,7 @@ from itertools import count
 from urllib.parse import quote
 
 from foretell.model.finding import Severity
+from foretell.report.markdown.budget import compute_fair_share, join_lines_within_limit
 from foretell.report.markdown.escape import (
     escape_html,
     escape_inline,
@@ -13,8 +14,6 @@ from foretell.report.markdown.escape import (
     format_code_block,
     to_single_line,
 )
-from foretell.report.markdown.excerpts import compute_fair_share
-from foretell.report.markdown.truncation import join_lines_within_limit
 from foretell.report.sections.findings import FindingLine, split_code
 
 _BOXES = {Severity.FAILS: "CAUTION", Severity.BREAKS: "WARNING", Severity.NOTE: "NOTE"}

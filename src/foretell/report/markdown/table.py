@@ -9,9 +9,9 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup
 from foretell.report.changes.counts import describe_groups
+from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
-from foretell.report.markdown.truncation import join_lines_within_limit
 from foretell.report.sections.cells import CellPart, Column, Style
 from foretell.report.sections.findings import is_breaking, is_failing
 from foretell.report.sections.highlights import list_highlights

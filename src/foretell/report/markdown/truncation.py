@@ -1,38 +1,41 @@
-"""Fit diffs into a text of limited length.
+"""Format diffs as Markdown, and truncate them to a number of characters.
 
-Notes say how many lines of a diff, and how many whole diffs, are left out. Only the parts that fit
-are rendered, so rendering time depends on the length limit and not on the size of the plan.
+`append_diffs_within_limit` fits many diffs into a comment, each in a `<details>` element, and keeps
+their most dangerous hunks. `format_truncated_diff` fits one diff into a code block, and keeps its
+first lines. Both add a note such as "… 120 more lines" for the omitted part.
+
+Only the parts that fit are formatted, so the time depends on the limit and not on the plan's size.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
-from typing import TypeVar
 
 from foretell.report.diffs.lines import (
     move_signs_to_first_column,
     shorten_lines,
     truncate_diff_lines,
 )
+from foretell.report.markdown.budget import (
+    DETAILS_LENGTH,
+    MIN_SECTION_LENGTH,
+    PARAGRAPH_BREAK_LENGTH,
+)
 from foretell.report.markdown.escape import escape_html, format_code_block, truncate_lines
-from foretell.report.markdown.excerpts import RankedDiff, compute_fair_share, select_hunks
+from foretell.report.markdown.excerpts import RankedDiff, select_hunks
 from foretell.text.wording import format_count
 
-MIN_SECTION_LENGTH = 1_000
-"""The minimum share of characters per section. If space runs out, later sections are omitted."""
-
-_DETAILS_LENGTH = len("<details>\n<summary></summary>\n\n\n\n</details>")
 _FENCE_LENGTH = len("```diff\n\n```")
-_SEPARATOR_LENGTH = len("\n\n")
-_NOTE_LENGTH = len("\n\n*… 1,000,000,000 more lines*")
-T = TypeVar("T")
+_MAX_OMISSION_NOTE_LENGTH = len("\n\n*… 1,000,000,000 more lines*")
 
 
 @dataclass(frozen=True, slots=True)
 class CollapsibleDiff:
-    """A collapsible diff.
+    """A diff in a `<details>` element.
 
-    `title` is plain text, and `note` is Markdown. `ranks` determine which hunks are omitted first.
+    Attributes:
+        title: Plain text for the `<summary>`.
+        note: Markdown to show above the diff. The caller must escape it.
+        ranks: The risk rank of each hunk. Higher ranks are omitted first; see `RankedDiff`.
     """
 
     title: str
@@ -43,15 +46,75 @@ class CollapsibleDiff:
     def measure_markup(self) -> int:
         """Return the length of the Markdown around the diff, including a trailing blank line."""
         title_length = len(escape_html(self.title))
-        note_length = len(self.note) + _SEPARATOR_LENGTH if self.note else 0
+        note_length = len(self.note) + PARAGRAPH_BREAK_LENGTH if self.note else 0
         fence_length = _FENCE_LENGTH
         if "```" in self.diff:  # needs a longer fence
             fence_length = len(format_diff_block(self.diff)) - len(self.diff) + 1
-        return _DETAILS_LENGTH + title_length + note_length + fence_length + _SEPARATOR_LENGTH
+        return DETAILS_LENGTH + title_length + note_length + fence_length + PARAGRAPH_BREAK_LENGTH
 
     def measure(self) -> int:
         """Return the length of the untruncated Markdown, including a trailing blank line."""
         return self.measure_markup() + len(self.diff)
+
+
+def append_diffs_within_limit(
+    header: str,
+    sections: Sequence[CollapsibleDiff],
+    limit: int,
+    footer: str = "",
+    *,
+    is_grouped: bool = False,
+) -> str:
+    """Return `header`, as many of `sections` as fit in `limit`, and a count of the others.
+
+    Args:
+        footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
+        is_grouped: Wrap all sections in one more `<details>` element, titled like "4 diffs".
+    """
+    group_start = f"<details>\n<summary>{format_count(len(sections), 'diff')}</summary>"
+    group_end = "</details>"
+    budget = limit - len(header) - len("\n")
+    if is_grouped:
+        budget -= len(group_start) + len(group_end) + 2 * PARAGRAPH_BREAK_LENGTH
+
+    def assemble(blocks: list[str], notes: list[str]) -> str:
+        if is_grouped and blocks:
+            blocks = [group_start, *blocks, group_end]
+        # The notes stay outside the group, so that they're visible while it's collapsed.
+        return "\n\n".join([header, *blocks, *notes]) + "\n"
+
+    diff_length = sum(len(section.diff) for section in sections)  # much faster than `measure`
+    if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
+        return assemble([format_collapsible(section) for section in sections], notes=[])
+
+    budget -= len(describe_omitted_diffs(len(sections))) + len(footer) + 2 * PARAGRAPH_BREAK_LENGTH
+    blocks = _format_excerpts(sections, budget)
+    notes = []
+    if omitted_count := len(sections) - len(blocks):
+        notes.append(describe_omitted_diffs(omitted_count))
+    if footer:
+        notes.append(footer)
+    return truncate_lines(assemble(blocks, notes), limit)
+
+
+def _format_excerpts(sections: Sequence[CollapsibleDiff], budget: int) -> list[str]:
+    """Format each section with only the hunks that fit. Omit the sections where none does."""
+    diffs = (
+        RankedDiff(
+            section.diff, section.ranks, section.measure_markup() + _MAX_OMISSION_NOTE_LENGTH
+        )
+        for section in sections
+    )
+    return [
+        format_collapsible(replace(section, diff=excerpt.text), excerpt.omitted_lines)
+        for section, excerpt in zip(sections, select_hunks(diffs, budget), strict=False)
+        if excerpt.text
+    ]
+
+
+def describe_omitted_diffs(count: int) -> str:
+    """Return the note about diffs that don't fit in the comment."""
+    return f"*{format_count(count, 'diff')} left out to fit the comment.*"
 
 
 def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
@@ -85,108 +148,21 @@ def _format_first_lines(diff: str, budget: int) -> str:
     If no line fits, returns only that number, or "" if `budget` is small.
     """
     lines = diff.removesuffix("\n").split("\n")
-    count = diff.count("\n", 0, max(budget - _NOTE_LENGTH - _FENCE_LENGTH, 0))
+    diff_budget = max(budget - _MAX_OMISSION_NOTE_LENGTH - _FENCE_LENGTH, 0)
+    line_count = diff[:diff_budget].count("\n")
     while True:
-        visible_lines = truncate_diff_lines(lines, count)
+        visible_lines = truncate_diff_lines(lines, line_count)
         omitted = len(lines) - len(visible_lines)
         note = f"*… {format_count(omitted, 'more line')}*"
         if not visible_lines:
             return note if budget >= MIN_SECTION_LENGTH // 2 else ""
         text = "\n\n".join([format_diff_block("\n".join(visible_lines)), note])
-        # Backticks in the diff make the fence longer.
         if len(text) <= budget:
             return text
-        count //= 2
+        # The estimate was too high, for example because backticks in the diff lengthen the fence.
+        line_count //= 2
 
 
 def format_diff_block(diff: str) -> str:
     """Return a whole diff as a code block that GitHub colors."""
     return format_code_block(move_signs_to_first_column(diff), "diff")
-
-
-def append_diffs_within_limit(
-    header: str,
-    sections: Sequence[CollapsibleDiff],
-    limit: int,
-    footer: str = "",
-    *,
-    is_grouped: bool = False,
-) -> str:
-    """Return `header` with as many of `sections` as fit, and a count of the others.
-
-    If anything is omitted, `footer` follows, which says where to find the full plan. With
-    `is_grouped`, the sections are folded into one line.
-    """
-    start = f"<details>\n<summary>{format_count(len(sections), 'diff')}</summary>"
-
-    def group(parts: list[str]) -> list[str]:
-        return [start, *parts, "</details>"] if is_grouped and parts else parts
-
-    budget = limit - len("\n\n".join(group([header]))) - len("\n")
-    diff_length = sum(len(section.diff) for section in sections)  # much faster than `measure`
-    if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
-        return "\n\n".join([header, *group(list(map(format_collapsible, sections)))]) + "\n"
-    budget -= len(describe_omitted_diffs(len(sections))) + len(footer) + 2 * _SEPARATOR_LENGTH
-    diffs = (
-        RankedDiff(section.diff, section.ranks, section.measure_markup() + _NOTE_LENGTH)
-        for section in sections
-    )
-    parts = [
-        format_collapsible(replace(section, diff=excerpt.text), excerpt.omitted_lines)
-        for section, excerpt in zip(sections, select_hunks(diffs, budget), strict=False)
-        if excerpt.text
-    ]
-    omitted = len(sections) - len(parts)
-    notes = [describe_omitted_diffs(omitted)] if omitted else []
-    notes += [footer] if footer else []
-    return truncate_lines("\n\n".join([header, *group(parts), *notes]) + "\n", limit)
-
-
-def render_within_budget(
-    parts: Sequence[T], budget: int, measure: Callable[[T], int], render: Callable[[T, int], str]
-) -> Iterator[str]:
-    """Divide `budget` characters evenly among `parts`, and render them until one no longer fits."""
-    candidates = list(islice(parts, max(budget // _DETAILS_LENGTH, 0) + 1))
-    max_length = max(
-        compute_fair_share([measure(part) for part in candidates], budget), MIN_SECTION_LENGTH
-    )
-    for part in candidates:
-        text = render(part, min(max_length, budget) - _SEPARATOR_LENGTH)
-        if not text:
-            return
-        budget -= len(text) + _SEPARATOR_LENGTH
-        yield text
-
-
-def join_lines_within_limit(
-    header: str,
-    lines: Mapping[int, str],
-    budget: int,
-    total: int,
-    describe_omitted: Callable[[int], str],
-) -> str:
-    """Join `header` and as many of `lines` as fit in `budget` characters.
-
-    `lines` maps each line's position in the output to its text, and has the most important lines
-    first. `total` is the number of all lines, including any that the caller didn't pass. If lines
-    are omitted, the text ends with `describe_omitted(count)`. Returns "" if none of `lines` fits.
-    """
-    full_text = "\n".join([header, *(lines[position] for position in sorted(lines))])
-    if len(lines) == total and len(full_text) <= budget:
-        return full_text
-    budget -= len(header) + len(describe_omitted(total)) + 1
-    positions = []
-    for position, line in lines.items():
-        budget -= len(line) + 1
-        if budget < 0:
-            break
-        positions.append(position)
-    if budget < 0 and not positions:
-        return ""
-    visible_lines = [lines[position] for position in sorted(positions)]
-    return "\n".join([header, *visible_lines, describe_omitted(total - len(positions))])
-
-
-def describe_omitted_diffs(count: int) -> str:
-    """Return the note about diffs that don't fit in the comment."""
-    return f"*{format_count(count, 'diff')} left out to fit the comment.*"
