@@ -22,12 +22,8 @@ from foretell.report.changes.destinations import Destinations
 from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
-from foretell.report.markdown.check import (
-    Level,
-    make_commit_check,
-    make_plan_check,
-    make_target_check,
-)
+from foretell.report.markdown.annotations import Level
+from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.sections.findings import list_finding_lines

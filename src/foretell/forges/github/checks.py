@@ -11,10 +11,10 @@ from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.model.digest import digest
 from foretell.model.summary import Conclusion
+from foretell.report.markdown.annotations import Annotation
 from foretell.report.markdown.check import (
     DESCRIPTION_LIMIT,
     NAME_LIMIT,
-    Annotation,
     CheckContent,
     truncate_with_hash,
 )

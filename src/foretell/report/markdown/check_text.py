@@ -1,0 +1,211 @@
+"""Format the `text` of a GitHub check: the diffs below its summary.
+
+A *target*, such as a cluster, is planned by one or more *agents*, such as Argo CD or Terraform.
+Each agent returns one result per *kind* of output. The text has the same three levels:
+
+    ### prod / eu, prod / us       targets with identical results
+    #### web (argo-cd)             a section for each agent
+    **manifest** +1 -1             a heading and a diff for each kind
+    **values** +1 -1
+
+The size limit is divided among the sections, and each section divides its budget among its kinds.
+Limits and budgets are in characters.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from foretell.model.result import Status
+from foretell.model.rollup import (
+    AgentRollup,
+    ResultState,
+    TargetRollup,
+)
+from foretell.model.summary import (
+    format_target_names,
+)
+from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.comparison import list_object_diffs
+from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, render_within_budget
+from foretell.report.markdown.escape import (
+    escape_inline,
+    to_single_line,
+)
+from foretell.report.markdown.excerpts import RankedDiff, select_hunks
+from foretell.report.markdown.table import join_target_names
+from foretell.report.markdown.truncation import format_truncated_diff
+from foretell.text.wording import format_count
+
+_OMISSION_NOTE_LENGTH = len("# … 1,000,000 more lines\n")
+
+
+def format_target_text(rollup: TargetRollup, limit: int) -> str:
+    """Return the text of one target's check."""
+    return _format_sections([_AgentSection(agent) for agent in rollup.agents], limit)
+
+
+def format_plan_text(groups: Sequence[ChangeGroup], limit: int) -> str:
+    """Return the text of a plan's check, given its targets grouped by identical changes."""
+    has_several_targets = sum(len(group.targets) for group in groups) > 1
+    sections = []
+    for group in groups:
+        for targets in _split_by_agent_outcome(group):
+            for index, agent in enumerate(targets[0].agents):
+                needs_heading = has_several_targets and index == 0
+                sections.append(_AgentSection(agent, targets if needs_heading else ()))
+    return _format_sections(sections, limit)
+
+
+def _split_by_agent_outcome(group: ChangeGroup) -> list[list[TargetRollup]]:
+    """Separate targets that have the same changes, but different agents, statuses or messages."""
+    targets_by_outcome: dict[tuple[object, ...], list[TargetRollup]] = {}
+    for rollup in group.targets:
+        outcome = tuple(
+            (agent.invocation.agent, agent.status, agent.invocation.message)
+            for agent in rollup.agents
+        )
+        targets_by_outcome.setdefault(outcome, []).append(rollup)
+    return list(targets_by_outcome.values())
+
+
+def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
+    """Return the sections that fit, and a count of the omitted ones."""
+    longest_note = f"*{len(sections):,} sections left out to fit.*"
+    budget = limit - len(longest_note) - PARAGRAPH_BREAK_LENGTH
+    paragraphs = list(
+        render_within_budget(sections, budget, _AgentSection.measure, _AgentSection.render)
+    )
+    if omitted_count := len(sections) - len(paragraphs):
+        paragraphs.append(f"*{format_count(omitted_count, 'section')} left out to fit.*")
+    return "\n\n".join(paragraphs)
+
+
+@dataclass(frozen=True, slots=True)
+class _AgentSection:
+    """The results of one agent, below a heading that names `heading_targets`, if there are any."""
+
+    agent: AgentRollup
+    heading_targets: Sequence[TargetRollup] = ()
+
+    def measure(self) -> int:
+        """Return the length of the untruncated Markdown, including a trailing blank line."""
+        results = self.agent.invocation.results
+        lengths = (
+            len(_format_result_heading(result)) + _measure_result(result) for result in results
+        )
+        return len(self._format_heading()) + PARAGRAPH_BREAK_LENGTH + sum(lengths)
+
+    def render(self, budget: int) -> str:
+        """Return the heading and the results that fit, or "" if nothing fits."""
+        heading = self._format_heading()
+        if len(heading) > budget:
+            return ""
+
+        results = self.agent.invocation.results
+        blocks = list(
+            render_within_budget(results, budget - len(heading), _measure_result, _format_result)
+        )
+        omitted_count = len(results) - len(blocks)
+        if not omitted_count:
+            return "\n\n".join([heading, *blocks])
+
+        note = f"*{format_count(omitted_count, 'kind')} left out to fit.*"
+        paragraphs = list(_take_fitting_paragraphs([heading, *blocks], budget - len(note)))
+        # Without the heading, the note would seem to belong to the previous agent.
+        return "\n\n".join([*paragraphs, note]) if paragraphs else ""
+
+    def _format_heading(self) -> str:
+        """Return the headings of the targets and the agent, followed by the agent's message."""
+        paragraphs = []
+        if self.heading_targets:
+            paragraphs.append(f"### {join_target_names(format_target_names(self.heading_targets))}")
+
+        agent = self.agent.invocation.agent
+        omit_type = agent.type in ("", agent.name)
+        title = agent.name if omit_type else f"{agent.name or 'no agent'} ({agent.type})"
+        paragraphs.append(f"#### {escape_inline(title) or 'No agent'}")
+
+        # The message of a completed agent has one note per line. An error stays one paragraph.
+        message = self.agent.invocation.message
+        notes = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
+        paragraphs += [escape_inline(note) for note in notes if note]
+        return "\n\n".join(paragraphs)
+
+
+def _take_fitting_paragraphs(paragraphs: Sequence[str], budget: int) -> Iterator[str]:
+    """Yield the first paragraphs that fit in `budget` characters, including separators."""
+    for paragraph in paragraphs:
+        budget -= len(paragraph) + PARAGRAPH_BREAK_LENGTH
+        if budget < 0:
+            return
+        yield paragraph
+
+
+def _measure_result(result: ResultState) -> int:
+    """Return the number of characters that a result needs as Markdown."""
+    return (
+        len(_format_result_heading(result))
+        + len(result.diff or _explain_missing_diff(result))
+        + len("\n\n```diff\n\n```\n\n")
+    )
+
+
+def _format_result(result: ResultState, budget: int) -> str:
+    """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
+    heading = _format_result_heading(result)
+    body_budget = budget - len(heading) - PARAGRAPH_BREAK_LENGTH
+    diff = _join_object_diffs(result, body_budget) if _has_counted_diff(result) else None
+    body = format_truncated_diff(diff, body_budget) if diff else _explain_missing_diff(result)
+    return f"{heading}\n\n{body}" if body and len(body) <= body_budget else ""
+
+
+def _format_result_heading(result: ResultState) -> str:
+    counts = f" +{result.additions} -{result.deletions}" if _has_counted_diff(result) else ""
+    return f"**{escape_inline(result.kind or 'Manifest')}**{counts}"
+
+
+def _has_counted_diff(result: ResultState) -> bool:
+    """Return whether there is a diff that counts as a change, and isn't only informational."""
+    return bool(result.diff) and not result.is_only_information
+
+
+def _explain_missing_diff(result: ResultState) -> str:
+    if result.has_changes:
+        return "Changed. This agent can't show a diff."
+    return "No changes" if result.has_changes is False else "Unknown"
+
+
+def _join_object_diffs(result: ResultState, budget: int) -> str | None:
+    """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
+
+    In two cases the text isn't shortened, and the caller must cut it: if not even one hunk fits,
+    and if the result has no unified diffs, as with a Terraform plan.
+    """
+    is_unified = (result.diff or "").startswith("--- ")
+    if not is_unified or not any(change.diff for change in result.resources):
+        return result.diff
+
+    groups = list_object_diffs(result.resources)
+    notes = [f"# {to_single_line(group.note)}\n" if group.note else "" for group in groups]
+    full_diff = "".join(group.diff + note for group, note in zip(groups, notes, strict=True))
+    if len(full_diff) + len("```diff\n```") <= budget:
+        return full_diff
+
+    ranked_diffs = (
+        RankedDiff(group.diff, group.ranks, markup_length=len(note) + _OMISSION_NOTE_LENGTH)
+        for group, note in zip(groups, notes, strict=True)
+    )
+    # Leave room for the code fence and the closing count of omitted diffs.
+    excerpts = select_hunks(ranked_diffs, budget - 2 * _OMISSION_NOTE_LENGTH)
+    shown_diffs = [
+        excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
+        for excerpt, note in zip(excerpts, notes, strict=False)
+        if excerpt.text
+    ]
+    if not shown_diffs:
+        return full_diff
+    return "".join(shown_diffs) + _format_omission(len(groups) - len(shown_diffs), "more diff")
+
+
+def _format_omission(count: int, noun: str) -> str:
+    return f"# … {format_count(count, noun)}\n" if count else ""
