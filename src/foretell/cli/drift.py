@@ -22,7 +22,7 @@ from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
 from foretell.model.drift import DriftReport, DriftStatus
-from foretell.report.markdown.comment import format_drift_issue
+from foretell.report.markdown.drift import format_drift_issue
 from foretell.system.settings import read_settings
 from foretell.text.invisible import escape_invisible
 

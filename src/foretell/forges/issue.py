@@ -6,7 +6,8 @@ from typing import Protocol
 
 from foretell.model.digest import digest
 from foretell.model.drift import DriftReport, DriftStatus
-from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_drift_issue
+from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
+from foretell.report.markdown.drift import format_drift_issue
 
 _DIGITS = 32
 

@@ -13,12 +13,7 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
-from foretell.cli.diff.sources import (
-    STDIN,
-    DiffSide,
-    read_revision,
-    read_side,
-)
+from foretell.cli.diff.sources import STDIN, DiffSide, read_revision, read_side
 from foretell.cli.options import CommandExit, ValidateOption
 from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest, NotFound
@@ -33,7 +28,7 @@ from foretell.model.result import ResourceChange
 from foretell.model.summary import choose_exit_code
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
-from foretell.report.markdown.comment import format_comparison_comment
+from foretell.report.markdown.comparison import format_comparison_comment
 from foretell.report.sections.object_table import (
     CHANGE_COLUMNS,
     format_change_heading,

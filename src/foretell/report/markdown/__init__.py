@@ -1,6 +1,15 @@
-"""Comments, checks and commit statuses for GitHub, within its limits.
+"""Format reports as Markdown, within GitHub's size limits.
 
-Start reading at `commit.py`, which formats the comment that a pull request gets from a pipeline.
-`comment.py` formats the comment of a plan that the API requested, and `check.py` its checks. Text
-from a plan is untrusted, and goes through `escape.py`.
+Each output has a module:
+
+    commit.py        the pull request comment for a whole commit
+    comment.py       the comment for one deployment's plan, requested through the API
+    check.py         GitHub check runs
+    drift.py         the issue that reports drift
+    comparison.py    the output of `foretell diff`
+
+The other modules format parts of these. Text from a plan is untrusted, and must go through
+`escape.py`. `budget.py` divides the available characters.
+
+Start reading at `commit.py`.
 """

@@ -1,21 +1,32 @@
-"""Format the report of a commit, as a comment and as the summary and the text of a check."""
+"""Format the report of a commit as a pull request comment. Its check reuses the same parts.
+
+`ReportLayout` chooses the content. This module adds the Markdown and enforces the size limit:
+
+    headline     "Foretell: player 1.3.10 → 1.3.11 on prod"
+    overview     alerts, a table or list of changes, and the diffs if they're short ("open diffs")
+    diffs        the remaining diffs, collapsed
+    next steps   how to unblock the pull request
+    ending       "About this plan", suggested settings, and a line of small print
+    approvals    the hashes for `foretell apply`
+
+Each part that grows with the plan is capped at a fraction of the limit, its `budget` in characters.
+The collapsed diffs get the space that is left. See tests/golden/commits/ for examples.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
-from itertools import groupby
 
 from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.finding import Severity
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diffs.diff_groups import DiffGroup
-from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
-from foretell.report.markdown.budget import join_lines_within_limit
+from foretell.report.markdown.budget import join_lines_within_limit, join_paragraphs
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
     escape_inline,
     format_code,
     format_code_block,
-    to_single_line,
 )
 from foretell.report.markdown.findings import (
     format_about,
@@ -24,14 +35,14 @@ from foretell.report.markdown.findings import (
     format_text,
 )
 from foretell.report.markdown.next_steps import format_next_steps
+from foretell.report.markdown.open_diffs import format_open_diffs
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
-from foretell.text.diff.hunks import sort_hunks_by_line
-from foretell.text.wording import abbreviate_hashes, format_count, join_names
+from foretell.text.wording import format_count, join_names
 
-MAX_OPEN_LINES = 30
-"""Diffs are folded if they have more lines together."""
+_MAX_UNGROUPED_DIFFS = 2
+"""More collapsed diffs than this are wrapped in one `<details>` element."""
 
 
 def format_commit_comment(
@@ -42,64 +53,133 @@ def format_commit_comment(
     has_hashes: bool = True,
     next_steps: Sequence[str] = (),
 ) -> str:
-    """Return the one comment for all deployments, in at most `limit` characters.
+    """Return the comment for all of a commit's deployments, in at most `limit` characters.
 
-    `footer` is Markdown that says where to find the full report. It's shown only if not everything
-    fits. `has_hashes` adds the hashes for `foretell apply --expect-plan`.
+    Args:
+        footer: Markdown that points to the full report. Shown only if the diffs don't fit in full.
+        has_hashes: Include the hashes for `foretell apply --expect-plan`.
+        next_steps: Paragraphs of Markdown.
     """
     layout = ReportLayout(report)
+
+    # Format the parts below the diffs first, to reserve their space.
     approvals = format_approvals(layout.targets, limit // 3) if has_hashes else ""
-    headline = f"### Foretell: {format_text(layout.headline.text)}"
     ending = f"\n{format_ending(layout, limit // 16)}\n"
     if steps := format_next_steps(next_steps, limit // 8):
         ending = f"\n{steps}\n{ending}"
-    limit -= len(approvals) + len(ending)
-    folded, open_diffs = layout.diffs, _format_open_diffs(layout.diffs)
-    if open_diffs and len(open_diffs) <= limit // 8:
-        folded = [group for group in folded if group.is_collapsed]
+    budget = limit - len(approvals) - len(ending)
+
+    open_diffs = format_open_diffs(layout.diffs)
+    if open_diffs and len(open_diffs) <= budget // 8:
+        collapsed_diffs = [group for group in layout.diffs if group.is_collapsed]
     else:
         open_diffs = ""
-    overview = format_overview(layout, (limit - len(headline)) * 3 // 4, open_diffs)
-    text = "\n\n".join(filter(None, (headline, overview)))
-    return abbreviate_plan_hashes(append_diffs(text, folded, limit, footer) + ending) + approvals
+        collapsed_diffs = layout.diffs
 
-
-def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
-    """Return the text with as many folded diffs as fit."""
-    diffs = [CollapsibleDiff(x.title, x.diff, escape_inline(x.note), x.ranks) for x in groups]
-    return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=len(diffs) > 2)
+    headline = f"### Foretell: {format_text(layout.headline.text)}"
+    overview = format_overview(layout, (budget - len(headline)) * 3 // 4, open_diffs)
+    body = append_diffs(join_paragraphs(headline, overview), collapsed_diffs, budget, footer)
+    # Only the approvals may have full plan hashes. One in a diff or message could be forged.
+    return abbreviate_plan_hashes(body + ending) + approvals
 
 
 def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:
-    """Return what stands between the headline and the folded diffs, in `budget` characters."""
-    parts = [format_finding_lines(layout.alerts, budget * 5 // 6, layout.report.files_url)]
-    # Open diffs already show what changes, unless it differs between destinations.
-    lists_changes = layout.has_table or not (open_diffs and layout.diffs_show_all_values)
-    changes = _format_changes(layout, budget // 6) if lists_changes else ""
-    effects = " ".join(map(format_text, layout.list_effects(lists_changes=lists_changes)))
-    links = _format_page_links(layout.report)
-    folded = _format_folded_names(layout, budget // 12)
-    undeployed = format_finding_lines(layout.undeployed_notes, budget // 12)
-    for part in (effects, changes, open_diffs, *folded, undeployed, links):
-        # The open diffs are nowhere else, so they keep their room.
-        if part is open_diffs or len("\n\n".join([*parts, part, open_diffs])) <= budget:
-            parts.append(part)
-    return "\n\n".join(filter(None, parts))
+    """Return the paragraphs between the headline and the collapsed diffs.
+
+    Alerts may use most of the budget. Each later paragraph is omitted if it doesn't fit, except for
+    `open_diffs`, because the report has no other copy of them.
+    """
+    paragraphs = [format_finding_lines(layout.alerts, budget * 5 // 6, layout.report.files_url)]
+
+    def append_if_fits(paragraph: str) -> None:
+        if len("\n\n".join([*paragraphs, paragraph, open_diffs])) <= budget:
+            paragraphs.append(paragraph)
+
+    # A list of changes would only repeat the open diffs. A table adds which cluster gets which.
+    diffs_show_everything = bool(open_diffs) and layout.diffs_show_all_values
+    lists_changes = layout.has_table or not diffs_show_everything
+    effects = layout.list_effects(lists_changes=lists_changes)
+    append_if_fits(" ".join(map(format_text, effects)))
+    append_if_fits(_format_changes(layout, budget // 6) if lists_changes else "")
+    paragraphs.append(open_diffs)
+
+    list_budget = budget // 12
+    append_if_fits(_format_deleted_objects(layout, list_budget))
+    append_if_fits(
+        format_folded_list("Where exactly", layout.list_counted_destinations(), list_budget)
+    )
+    append_if_fits(format_finding_lines(layout.undeployed_notes, list_budget))
+    append_if_fits(_format_page_links(layout.report))
+    return join_paragraphs(*paragraphs)
+
+
+def _format_changes(layout: ReportLayout, budget: int) -> str:
+    """Return the table of changes, or a list if all changed clusters get the same ones."""
+    if layout.has_table:
+        return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
+
+    sentences = [format_text(row.sentence) for row in layout.changes[:MAX_ITEMS]]
+    if len(sentences) == 1:
+        return f"{sentences[0]}."
+    return join_lines_within_limit(
+        header="",
+        lines={index: f"- {sentence}." for index, sentence in enumerate(sentences)},
+        budget=budget,
+        total=len(layout.changes),
+        describe_omitted=lambda count: f"- The diffs show {format_count(count, 'other change')}.",
+    ).lstrip()
+
+
+def _format_deleted_objects(layout: ReportLayout, budget: int) -> str:
+    """Return a collapsed list of the objects that are deleted along with their application."""
+    deleted = layout.list_deleted_with_application()
+    # Deletions that lose data have a red alert instead, so this list has the "other" objects.
+    has_red_alert = any(alert.severity is Severity.FAILS for alert in layout.alerts)
+    noun = "other object" if has_red_alert else "object"
+    subject = format_count(len(deleted), f"{noun} is", f"{noun}s are")
+    return format_folded_list(f"{subject} deleted", deleted, budget)
+
+
+def _format_page_links(report: CommitReport) -> str:
+    """Link to the web page of each affected plan. Several deployments can share one page."""
+    names_by_url = defaultdict[str, list[str]](list)
+    for plan in report.plans:
+        if plan.url and any(rollup.is_affected for rollup in plan.targets):
+            names_by_url[plan.url].append(plan.deployment_name)
+    return " · ".join(
+        f"[Review {escape_inline(join_names(names))} in Foretell]({url})"
+        for url, names in names_by_url.items()
+    )
+
+
+def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
+    """Return `text`, followed by as many collapsed diffs as fit in `limit` characters."""
+    diffs = [
+        CollapsibleDiff(group.title, group.diff, escape_inline(group.note), group.ranks)
+        for group in groups
+    ]
+    is_grouped = len(diffs) > _MAX_UNGROUPED_DIFFS
+    return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=is_grouped)
 
 
 def format_ending(layout: ReportLayout, budget: int) -> str:
-    """Return "About this plan", the settings to paste, and the last line in small print.
+    """Return "About this plan", the suggested settings, and the small print.
 
-    Each of the first two has at most `budget` characters.
+    `budget` applies to each of the first two separately.
     """
     about = format_about(layout.list_preexisting_facts(), budget)
-    if suggestions := layout.report.suggestions:
-        block, end = _format_suggestions(suggestions, budget), "</details>\n\n"
-        if about and not suggestions.is_needed:
-            about = f"{about.removesuffix(end)}{block}\n\n{end}"
-        else:
-            about += f"<details>\n<summary>Suggested settings</summary>\n\n{block}\n\n{end}"
-    return f"{about}<sub>{escape_inline(layout.format_footer())}</sub>"
+    small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
+    suggestions = layout.report.suggestions
+    if not suggestions:
+        return about + small_print
+
+    closing = "</details>\n\n"
+    if about and not suggestions.is_needed:
+        # Optional settings only remove notes, so they go inside "About this plan".
+        opening = about.removesuffix(closing)
+    else:
+        opening = f"{about}<details>\n<summary>Suggested settings</summary>\n\n"
+    return f"{opening}{_format_suggestions(suggestions, budget)}\n\n{closing}{small_print}"
 
 
 def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:
@@ -112,79 +192,3 @@ def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:
         "already there. It counts once it's on the target branch."
     )
     return f"{advice}\n\n{format_code_block(suggestions.text, 'yaml')}"
-
-
-def _format_changes(layout: ReportLayout, budget: int) -> str:
-    """Return the table, or a list if all destinations get the same changes."""
-    if layout.has_table:
-        return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
-    sentences = [format_text(row.sentence) for row in layout.changes[:MAX_ITEMS]]
-    if len(sentences) == 1:
-        return f"{sentences[0]}."
-    items = {index: f"- {sentence}." for index, sentence in enumerate(sentences)}
-
-    def describe_omitted(count: int) -> str:
-        return f"- The diffs show {format_count(count, 'other change')}."
-
-    total = len(layout.changes)
-    return join_lines_within_limit("", items, budget, total, describe_omitted).lstrip()
-
-
-def _format_folded_names(layout: ReportLayout, budget: int) -> tuple[str, str]:
-    deleted, destinations = (
-        layout.list_deleted_with_application(),
-        layout.list_counted_destinations(),
-    )
-    other = "other " if any(line.tone == "denied" for line in layout.alerts) else ""
-    count = format_count(len(deleted), f"{other}object is", f"{other}objects are")
-    return (
-        format_folded_list(f"{count} deleted", deleted, budget),
-        format_folded_list("Where exactly", destinations, budget),
-    )
-
-
-def _format_open_diffs(groups: Sequence[DiffGroup]) -> str:
-    """Return the diffs that aren't collapsed in one block, or "" if they're too long."""
-    lines: list[str] = []
-    for group in (group for group in groups if not group.is_collapsed):
-        if group.diff.count("\n") > 4 * MAX_OPEN_LINES:  # too long, even without its context
-            return ""
-        lines += _list_open_lines(group, to_single_line(group.title))
-        if len(lines) > MAX_OPEN_LINES:
-            return ""
-    return format_code_block("\n".join(lines), "diff") if lines else ""
-
-
-def _list_open_lines(group: DiffGroup, title: str) -> list[str]:
-    """Return a diff with the title in place of each hunk's line numbers, and little context."""
-    lines: list[str] = []
-    path = ""
-    diff_lines, _ = format_diff_lines(sort_hunks_by_line(group.diff))
-    texts = (line.text for line in diff_lines)
-    for is_header, run in groupby(texts, lambda text: text.startswith("@@ ")):
-        if is_header:
-            path = next(run).partition(" @@")[2].replace("spec.template.spec.", "")
-        else:
-            lines += [f"@@ {title}{path and ' ·'}{path} @@", *_trim_context(list(run), path)]
-    return [*lines, f"# {to_single_line(abbreviate_hashes(group.note))}"] if group.note else lines
-
-
-def _trim_context(lines: Sequence[str], path: str) -> Sequence[str]:
-    """Keep one line around the changes of a hunk whose path is known, and none around images."""
-    changed = [index for index, line in enumerate(lines) if line.startswith(("+", "-"))]
-    if not (changed and path):
-        return lines
-    margin = 0 if all(" image: " in lines[index] for index in changed) else 1
-    return lines[max(changed[0] - margin, 0) : changed[-1] + margin + 1]
-
-
-def _format_page_links(report: CommitReport) -> str:
-    """Link to each page with an affected target. A repository's deployments share one."""
-    names_by_url = defaultdict[str, list[str]](list)
-    for plan in report.plans:
-        if plan.url and any(rollup.is_affected for rollup in plan.targets):
-            names_by_url[plan.url].append(plan.deployment_name)
-    return " · ".join(
-        f"[Review {escape_inline(join_names(names))} in Foretell]({url})"
-        for url, names in names_by_url.items()
-    )

@@ -18,7 +18,7 @@ from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.result import Action
 from foretell.model.summary import count_changes
 from foretell.policy.input import parse_manifests
-from foretell.report.markdown.comment import format_comparison_comment
+from foretell.report.markdown.comparison import format_comparison_comment
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.manifests import (
     config_map,

@@ -1,0 +1,139 @@
+"""Format the body that a plan's comment and the drift issue have in common.
+
+It describes *targets*, the clusters or Terraform stacks that were planned:
+
+    introduction    from the caller
+    alerts          failures, denials and deletions; up to half of the free space
+    highlights      new images; up to a quarter of the free space
+    table           a row for each target
+    ending          from the caller
+    diffs           collapsed, in the space that is left
+
+If the text is too long, diffs are shortened or omitted first, and then table rows. Notes count the
+omitted parts. Limits and budgets are in characters.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from foretell.model.result import abbreviate_plan_hashes
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import (
+    format_target_name,
+)
+from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
+from foretell.report.changes.destinations import Destinations
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.markdown.budget import (
+    PARAGRAPH_BREAK_LENGTH,
+    join_paragraphs,
+)
+from foretell.report.markdown.escape import escape_html, escape_inline
+from foretell.report.markdown.findings import format_finding_lines
+from foretell.report.markdown.table import (
+    format_highlights,
+    format_target_table,
+    join_target_names,
+)
+from foretell.report.markdown.truncation import (
+    CollapsibleDiff,
+    append_diffs_within_limit,
+    describe_omitted_diffs,
+    format_diff_block,
+)
+from foretell.report.sections.alerts import list_alerts
+
+RESERVED_DIFF_COUNT = 20
+"""If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
+MAX_TITLE_TARGETS = 2
+"""If more targets share a diff, their names move from its title to a note."""
+
+
+def format_body(
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+    *,
+    introduction: Sequence[str],
+    ending: Sequence[str],
+    limit: int,
+    footer: str,
+) -> str:
+    """Return the caller's paragraphs together with the targets' alerts, table and diffs.
+
+    Args:
+        destinations: Names the clusters and environments in the alerts.
+        footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
+    """
+    longest_footer = describe_omitted_diffs(_count_max_diffs(targets)) + footer
+    budget = limit - len("\n\n".join([*introduction, *ending, longest_footer])) - len("\n")
+
+    groups = group_by_changes(targets)
+    alerts = format_finding_lines(list_alerts(targets, destinations), budget // 2)
+    highlights = format_highlights(groups, budget // 4)
+    budget -= sum(len(text) + PARAGRAPH_BREAK_LENGTH for text in (alerts, highlights) if text)
+
+    diffs = [make_collapsible(group) for group in group_diffs(groups)]
+    table = ""
+    if groups:
+        reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
+        table = format_target_table(targets, groups, budget - PARAGRAPH_BREAK_LENGTH, reserved)
+    overview = join_paragraphs(*introduction, alerts, highlights, table, *ending)
+
+    # Prefer a section per target, the layout of RFC 0004 (see docs/specification.md). In a large
+    # plan, show each distinct diff only once instead, the most dangerous first.
+    diffs_by_target = _format_diffs_by_target(targets, limit - len(overview)) if diffs else None
+    if diffs_by_target:
+        text = overview + diffs_by_target
+    else:
+        text = append_diffs_within_limit(overview, diffs, limit, footer)
+    # A full plan hash in untrusted text could pass for one that Foretell offers for approval.
+    return abbreviate_plan_hashes(text)
+
+
+def _count_max_diffs(targets: Iterable[TargetRollup]) -> int:
+    """Estimate the most diffs that there can be: one per object, plus one per result."""
+    return sum(len(result.resources) + 1 for rollup in targets for result in rollup.results)
+
+
+def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str | None:
+    """Return a collapsed section per target, or None if they are too many or too long."""
+    if len(targets) > MANY_TARGETS:
+        return None
+
+    name_counts = Counter(rollup.target.resource_name for rollup in targets)
+    text = ""
+    for rollup in targets:
+        groups = group_diffs(group_by_changes([rollup]))
+        if len(text) + sum(len(group.diff) for group in groups) > budget:
+            return None
+        if not groups:
+            continue
+
+        name = rollup.target.resource_name
+        if name_counts[name] > 1:
+            name = format_target_name(rollup)  # includes the environment
+        opening = f"<details>\n<summary>{escape_html(name)} diff</summary>"
+        text += "\n\n" + join_paragraphs(opening, *map(_format_diff, groups), "</details>")
+    return f"{text}\n" if text and len(text) < budget else None
+
+
+def _format_diff(group: DiffGroup) -> str:
+    title = f"**{escape_inline(_format_diff_title(group))}**"
+    return join_paragraphs(title, escape_inline(group.note), format_diff_block(group.diff))
+
+
+def make_collapsible(group: DiffGroup) -> CollapsibleDiff:
+    """Return a collapsible diff whose title names the object and its first targets."""
+    title = _format_diff_title(group)
+    note = escape_inline(group.note)
+    names = group.target_names
+    if len(names) > MAX_TITLE_TARGETS:
+        title += f": {names[0]} and {len(names) - 1} more"
+        note = join_paragraphs(f"*Targets:* {join_target_names(names)}", note)
+    elif joined_names := ", ".join(names):
+        title += f": {joined_names}"
+    return CollapsibleDiff(title, group.diff, note, group.ranks)
+
+
+def _format_diff_title(group: DiffGroup) -> str:
+    return f"Helm {group.title}" if group.is_helm_values else group.title

@@ -1,0 +1,38 @@
+"""Format the result of `foretell diff`, which compares two sets of manifests, as Markdown."""
+
+from foretell.report.changes.counts import count_charts
+from foretell.report.comparison import TargetReport
+from foretell.report.markdown.body import make_collapsible
+from foretell.report.markdown.budget import (
+    join_paragraphs,
+)
+from foretell.report.markdown.comment import COMMENT_LIMIT
+from foretell.report.markdown.escape import escape_inline
+from foretell.report.markdown.findings import format_finding_lines
+from foretell.report.markdown.table import (
+    format_change_table,
+    format_highlights,
+)
+from foretell.report.markdown.truncation import (
+    append_diffs_within_limit,
+)
+
+MAX_NOTES = 20
+"""The maximum number of notes, which leaves room for the diffs."""
+
+
+def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) -> str:
+    """Return the counts, notes, a table of objects and their diffs, in `limit` characters."""
+    paragraphs = [
+        f"**{escape_inline(report.headline)}**",
+        format_finding_lines(report.finding_lines, limit // 8),
+        "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
+        format_highlights(report.groups, limit // 8, count_charts(report.groups)),
+    ]
+    if rows := report.list_rows():
+        budget = limit - len("\n\n".join(paragraphs))
+        reserved_for_diffs = budget // 4
+        paragraphs.append(format_change_table(rows, len(rows), budget - reserved_for_diffs))
+
+    diffs = [make_collapsible(group) for group in report.list_diffs()]
+    return append_diffs_within_limit(join_paragraphs(*paragraphs), diffs, limit)
