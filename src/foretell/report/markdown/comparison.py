@@ -27,7 +27,9 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
         f"**{escape_inline(report.headline)}**",
         format_finding_lines(report.finding_lines, limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
-        format_highlights(report.groups, limit // 8, count_charts(report.groups)),
+        format_highlights(
+            report.groups, limit // 8, count_charts(report.groups), lists_replaced=True
+        ),
     ]
     if rows := report.list_rows():
         budget = limit - len("\n\n".join(paragraphs))

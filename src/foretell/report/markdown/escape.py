@@ -11,14 +11,30 @@ from foretell.text.invisible import INVISIBLE
 TEXT_LIMIT = 500
 """The maximum length of a name or message. Longer ones end with an ellipsis."""
 
-# Characters that are markup anywhere, and those that start a heading or a list item.
-_MARKUP = re.compile(r"([\\`*_\[\]|~$]|^[-+#]|^\d+(?=[.)](?:\s|$)))")
-# Text that GitHub converts even if it's escaped: mentions, issue references, URLs, and emoji, as in
-# `arn:aws:key:…`. On GitLab, `!12` is a merge request. Gitea turns `[[text|url]]` into a link, and
-# can read a paragraph that starts with an escaped bracket as a formula.
+# Syntax that a backslash disables.
+_MARKUP = re.compile(
+    r"""(
+        [\\`*_\[\]|~$]            # markup anywhere in a line
+      | ^[-+#]                    # a bullet or a heading
+      | ^\d+(?=[.)](?:\s|$))      # the number of a list item
+    )""",
+    re.VERBOSE,
+)
+# An emoji's name and closing colon. Most numbers aren't names, so `main.tf:12:` stays intact.
 _EMOJI = r"(?:(?=[\w+-]*?[a-z])[\w+-]++|[+-]1|100|1234):"
+# Syntax that is converted despite a backslash. A zero-width space after the match disables it.
 _AUTOLINK = re.compile(
-    rf"(@|#|!(?=\d)|:(?=//|{_EMOJI})|\bwww(?=\.)|\bGH-(?=\d)|\[(?=\[)|^(?=\[))", re.IGNORECASE
+    rf"""(
+        @                         # a mention
+      | \#                        # an issue
+      | !(?=\d)                   # a GitLab merge request: !12
+      | :(?=//|{_EMOJI})          # a URL, or an emoji as in arn:aws:key:…
+      | \bwww(?=\.)               # a URL without a scheme
+      | \bGH-(?=\d)               # an issue: GH-12
+      | \[(?=\[)                  # a Gitea link: [[text|url]]
+      | ^(?=\[)                   # Gitea can read a leading escaped bracket as a formula
+    )""",
+    re.IGNORECASE | re.VERBOSE,
 )
 _BACKTICK_RUNS = re.compile(r"`{3,}")
 _QUICK_ACTION = re.compile(r"^\r*/", re.MULTILINE)
@@ -34,7 +50,7 @@ def truncate_lines(text: str, limit: int) -> str:
 
 
 def normalize_body(body: str) -> str:
-    """Return a comment's text in a form that every forge stores unchanged.
+    """Return a comment's text in a form that GitHub, GitLab and Gitea all store unchanged.
 
     GitLab drops carriage returns and trailing whitespace. Gitea changes nothing.
     """

@@ -1,4 +1,9 @@
-"""Say what to do about a report that stops somebody. Each step is a paragraph of Markdown."""
+"""Write the "Next:" advice of a report, such as how to unblock a pull request.
+
+Each step is a paragraph of Markdown. A *verdict* is the result of one policy rule or built-in check
+on one cluster or stack. If it blocks the pull request, people with the role that its policy names
+can *override* it. Errors can't be overridden.
+"""
 
 import shlex
 from collections.abc import Iterable, Sequence
@@ -7,7 +12,7 @@ from typing import Final
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Check
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import Conclusion
+from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import Verdict
 from foretell.report.markdown.escape import format_code, format_code_block
 from foretell.text.wording import format_count
@@ -29,25 +34,26 @@ def format_next_steps(steps: Sequence[str], budget: int) -> str:
 
 
 def has_errors(report: CommitReport) -> bool:
-    """Return whether a plan, a target, a rule or a check has failed to give an answer."""
+    """Return whether planning or a rule ended in an error, or a required check couldn't run."""
     summary = report.summary
     if report.failed_plans or summary.errored or summary.validation_errors:
         return True
-    verdicts = _list_blocking(report.targets)
+    verdicts = _list_blocking_verdicts(report.targets)
     return any(verdict.is_finding and verdict.rule == Check.NOT_CHECKED for verdict in verdicts)
 
 
 def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
-    """Return the step for a report that would stay blocked with all overrides, or else "".
+    """Return advice if overrides can't unblock the report, or else "".
 
-    `retry` says how to plan the commit again, such as "run the job again".
+    Args:
+        retry: How to plan the commit again, such as "run the job again".
     """
     if has_errors(report):
         return (
             "An error can't be overridden. Fix it and push, or, if its cause is outside of the "
             f"repository, {retry}."
         )
-    for verdict in _list_blocking(report.targets):
+    for verdict in _list_blocking_verdicts(report.targets):
         if not verdict.override_requirement.role:
             return (
                 f"Fix what {format_code(verdict.rule)} denies, and push. Nobody can override it, "
@@ -63,29 +69,36 @@ def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
 
 
 def list_server_steps(report: CommitReport) -> list[str]:
-    """Return what to do about a server's report, or nothing unless its check has failed."""
+    """Return the advice for a commit that a Foretell server planned, if its check failed."""
     if report.conclusion is not Conclusion.FAILURE:
         return []
-    if step := explain_why_no_override_helps(report, "run the check again"):
+    if step := explain_why_no_override_helps(report, retry="run the check again"):
         return [step]
-    commands: dict[str, None] = {}
-    for plan in report.plans:
-        for verdict in _list_blocking(plan.targets):
-            words = ["foretell", "policy", "override", plan.id, "-w", plan.workspace]
-            words += ["-d", plan.deployment_id, "--policy", verdict.policy, "--rule", verdict.rule]
-            required = verdict.override_requirement
-            who = (
-                f"{format_count(required.count, 'person', 'people')} with the role {required.role}"
-            )
-            commands[f"# {who}\n{shlex.join(words)} --reason WHY"] = None
+
+    commands = [
+        _format_override_command(plan, verdict)
+        for plan in report.plans
+        for verdict in _list_blocking_verdicts(plan.targets)
+    ]
     if not commands:
         return []
-    block = format_code_block("\n".join(list(commands)[:_MAX_COMMANDS]), "sh")
+    # A rule that blocks many targets needs only one command.
+    distinct_commands = list(dict.fromkeys(commands))
+    block = format_code_block("\n".join(distinct_commands[:_MAX_COMMANDS]), "sh")
     return [f"Fix this and push. If it's intended, override it:\n\n{block}"]
 
 
+def _format_override_command(plan: PlanReport, verdict: Verdict) -> str:
+    """Return the shell command, below a comment that states who must run it."""
+    words = ["foretell", "policy", "override", plan.id, "-w", plan.workspace]
+    words += ["-d", plan.deployment_id, "--policy", verdict.policy, "--rule", verdict.rule]
+    requirement = verdict.override_requirement
+    people = format_count(requirement.count, "person", "people")
+    return f"# {people} with the role {requirement.role}\n{shlex.join(words)} --reason WHY"
+
+
 def format_manual_apply(apply_commands: Sequence[str]) -> str:
-    """Return how to apply stacks without a pull request, given their `Evidence.apply_command`."""
+    """Return instructions for applying Terraform stacks by hand, given each stack's command."""
     lines = [
         f"export {_KEY_VARIABLE}=$(openssl rand -hex 32)",
         "foretell plan --base HEAD --all",
@@ -98,11 +111,10 @@ def format_manual_apply(apply_commands: Sequence[str]) -> str:
         "In an up-to-date clone of the branch, with credentials that can write, run:\n\n"
         + format_code_block("\n".join(lines), "sh")
         + "\n\nAny key will do. The second command shows each stack's plan, and its `HASH`, which "
-        "starts with `p2:`. Export "
-        "the variables that the inventory lists in `env`, and add your job's `--file` or "
-        "`--allow-provisioners`, if it has those."
+        "starts with `p2:`. Export the variables that the inventory lists in `env`, and add your "
+        "job's `--file` or `--allow-provisioners`, if it has those."
     )
 
 
-def _list_blocking(targets: Iterable[TargetRollup]) -> list[Verdict]:
+def _list_blocking_verdicts(targets: Iterable[TargetRollup]) -> list[Verdict]:
     return [verdict for rollup in targets for verdict in rollup.verdicts if verdict.blocks]

@@ -1,4 +1,9 @@
-"""Format tables and lists in Markdown, with as many rows as fit."""
+"""Format Markdown tables and lists, with as many rows as fit in a `budget` of characters.
+
+The columns are defined in `sections/rows.py`, which the terminal and HTML use too. A row is a
+changed object, a *target* (a cluster or Terraform stack), or a *change group* (the targets that
+get identical changes).
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -42,7 +47,84 @@ _URGENCY_ORDER = (
 )
 
 
-def format_table_header(columns: Sequence[Column[R]]) -> str:
+def format_target_table(
+    targets: Sequence[TargetRollup], groups: Sequence[ChangeGroup], budget: int, reserved: int = 0
+) -> str:
+    """Return the table of targets, or "" if no row fits.
+
+    With many targets, a table of change groups comes first, and the table of targets is collapsed.
+
+    Args:
+        reserved: The part of the budget to leave for diffs if the table must be truncated anyway.
+    """
+    if len(targets) <= MANY_TARGETS:
+        return _format_targets(targets, budget, reserved)
+
+    intro = f"{describe_groups(groups)}:\n\n"
+    group_table = _format_table(
+        GROUP_COLUMNS, groups[:MAX_GROUP_ROWS], total=len(groups), budget=budget // 2, intro=intro
+    )
+    opening = f"{group_table}\n\n<details>\n<summary>All {len(targets):,} targets</summary>\n\n"
+    closing = "\n\n</details>"
+    target_table = _format_targets(targets, budget - len(opening) - len(closing), reserved)
+    return f"{opening}{target_table}{closing}" if target_table else ""
+
+
+def _format_targets(targets: Sequence[TargetRollup], budget: int, reserved: int) -> str:
+    """Return a row per target, in the given order. If not all fit, omit the least urgent."""
+    columns = list_target_columns(targets)
+
+    def format_omission(count: int) -> str:
+        empty_cells = "| " * (len(columns) - 2)
+        return f"| … | and {pluralize(count, 'more target')} {empty_cells}|"
+
+    ranked_indexes = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
+    max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
+    rows = {index: format_table_row(columns, targets[index]) for index in ranked_indexes[:max_rows]}
+
+    header = _format_header(columns)
+    is_truncated = len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget
+    if is_truncated:
+        budget -= reserved
+    return join_lines_within_limit(
+        header, rows, budget, total=len(targets), describe_omitted=format_omission
+    )
+
+
+def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
+    """Return a sort key that puts targets with destructive changes or violations first."""
+    is_destructive = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
+    is_urgent = (
+        is_destructive or count_violations(rollup) > 0 or is_failing(rollup) or is_breaking(rollup)
+    )
+    return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
+
+
+def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:
+    """Return a table of changed objects, or "" if none fits. `total` is the length of `rows`."""
+    return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total, budget)
+
+
+def format_rows(columns: Sequence[Column[R]], rows: Sequence[R], budget: int) -> str:
+    """Return a table of the rows that fit in `budget` characters, or "" if there are none."""
+    return _format_table(columns, rows[:MAX_CHANGE_ROWS], len(rows), budget) if rows else ""
+
+
+def _format_table(
+    columns: Sequence[Column[R]], rows: Iterable[R], total: int, budget: int, intro: str = ""
+) -> str:
+    """Format the rows that fit in `budget` characters, and a last row that counts the rest."""
+
+    def format_omission(count: int) -> str:
+        empty_cells = "| " * (len(columns) - 1)
+        return f"| and {count} more {empty_cells}|"
+
+    lines = {index: format_table_row(columns, row) for index, row in enumerate(rows)}
+    header = intro + _format_header(columns)
+    return join_lines_within_limit(header, lines, budget, total, describe_omitted=format_omission)
+
+
+def _format_header(columns: Sequence[Column[R]]) -> str:
     """Return the header row of a table, and the line of dashes below it."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
@@ -55,7 +137,7 @@ def format_table_row(columns: Sequence[Column[R]], row: R) -> str:
 
 
 def _format_part(part: CellPart) -> str:
-    """Return one part of a table cell as Markdown."""
+    """Format one part of a cell. `ALERT` and `VERBATIM` text isn't escaped, so must be trusted."""
     match part.style:
         case Style.NAME:
             text = format_code(part.text)
@@ -71,87 +153,26 @@ def _format_part(part: CellPart) -> str:
 
 
 def format_highlights(
-    groups: Sequence[ChangeGroup], budget: int, charts: Counter[str] | None = None
+    groups: Sequence[ChangeGroup],
+    budget: int,
+    charts: Counter[str] | None = None,
+    *,
+    lists_replaced: bool = False,
 ) -> str:
-    """Return the lists of `list_highlights`, or "" if they exceed `budget`."""
-    text = "\n\n".join(
-        "\n".join([f"**{title}**\n", *(f"- {_format_part(part)}" for part in parts)])
-        for title, parts in list_highlights(groups, charts).items()
-        if charts is not None or title != "Replaced"  # a plan's alerts name these
-    )
-    return text if len(text) <= budget else ""
+    """Return titled lists of the new images and versions, or "" if they exceed `budget`.
 
-
-def format_target_table(
-    targets: Sequence[TargetRollup], groups: Sequence[ChangeGroup], budget: int, reserved: int = 0
-) -> str:
-    """Return the table of targets in at most `budget` characters, or "" if no row fits.
-
-    With many targets, a table with a row per change group comes first, and the table of targets is
-    inside a collapsed `<details>` element.
-
-    If not all targets fit, the least urgent are left out, and a last row counts them. In that case,
-    `reserved` characters of the budget stay free for the diffs.
+    Args:
+        charts: Chart updates to list too, each with its number of targets.
+        lists_replaced: Also list replaced objects. In a plan's report, the alerts name them.
     """
-    if len(targets) <= MANY_TARGETS:
-        return _format_targets(targets, budget, reserved)
-    intro = f"{describe_groups(groups)}:\n\n"
-    prefix = _format_table(GROUP_COLUMNS, groups[:MAX_GROUP_ROWS], len(groups), budget // 2, intro)
-    table = _format_folded_targets(targets, budget - len(prefix) - len("\n\n"), reserved)
-    return f"{prefix}\n\n{table}" if table else ""
-
-
-def _format_folded_targets(targets: Sequence[TargetRollup], budget: int, reserved: int) -> str:
-    start, end = f"<details>\n<summary>All {len(targets):,} targets</summary>\n\n", "\n\n</details>"
-    table = _format_targets(targets, budget - len(start + end), reserved)
-    return f"{start}{table}{end}" if table else ""
-
-
-def _format_targets(targets: Sequence[TargetRollup], budget: int, reserved: int) -> str:
-    columns = list_target_columns(targets)
-
-    def format_omission(count: int) -> str:
-        return f"| … | and {pluralize(count, 'more target')} {'| ' * (len(columns) - 2)}|"
-
-    ranked_indexes = sorted(range(len(targets)), key=lambda index: _rank_urgency(targets[index]))
-    max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
-    rows = {i: format_table_row(columns, targets[i]) for i in ranked_indexes[:max_rows]}
-    header = format_table_header(columns)
-    if len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget:
-        budget -= reserved
-    return join_lines_within_limit(header, rows, budget, len(targets), format_omission)
-
-
-def format_rows(columns: Sequence[Column[R]], rows: Sequence[R], budget: int) -> str:
-    """Return a table of the rows that fit in `budget` characters, or "" if there are none."""
-    return _format_table(columns, rows[:MAX_CHANGE_ROWS], len(rows), budget) if rows else ""
-
-
-def _format_table(
-    columns: Sequence[Column[R]], rows: Iterable[R], total: int, budget: int, intro: str = ""
-) -> str:
-    """Format the rows that fit in `budget` characters, and say how many of `total` are omitted."""
-
-    def format_omission(count: int) -> str:
-        return f"| and {count} more {'| ' * (len(columns) - 1)}|"
-
-    lines = {index: format_table_row(columns, row) for index, row in enumerate(rows)}
-    header = intro + format_table_header(columns)
-    return join_lines_within_limit(header, lines, budget, total, format_omission)
-
-
-def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:
-    """Return a table of the rows that fit in `budget` characters, or "" if none fits."""
-    return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total, budget)
-
-
-def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
-    """Return a sort key that puts targets with destructive changes or violations first."""
-    is_destructive = any(change.action in DESTRUCTIVE_ACTIONS for change in rollup.resources)
-    is_urgent = (
-        is_destructive or count_violations(rollup) > 0 or is_failing(rollup) or is_breaking(rollup)
-    )
-    return (not is_urgent, _URGENCY_ORDER.index(classify_target(rollup)))
+    paragraphs = []
+    for title, entries in list_highlights(groups, charts).items():
+        if title == "Replaced" and not lists_replaced:
+            continue
+        bullets = [f"- {_format_part(entry)}" for entry in entries]
+        paragraphs.append("\n".join([f"**{title}**\n", *bullets]))
+    text = "\n\n".join(paragraphs)
+    return text if len(text) <= budget else ""
 
 
 def join_target_names(target_names: Sequence[str], limit: int = MAX_LISTED_TARGETS) -> str:
