@@ -1,5 +1,8 @@
 """Show plans as HTML: the view models, templates and styles of HTML files and of the web UI.
 
-Start reading at `plan_view.py`, which computes the rows of a plan's page. `group_view.py` does the
-same for the dialog with the diffs. `render.py` passes them to the Jinja files in `templates/`.
+`plan_view.py` builds the tables of a plan's page from the rows in `plan_rows.py`, and
+`group_view.py` the dialog with the diffs. `render.py` sets up Jinja for `templates/`. `files.py`
+renders `--output html`, and `server/web/` serves the same templates as pages.
+
+Start reading at `plan_view.py`.
 """

@@ -4,7 +4,9 @@ from foretell.model.commit import CommitReport
 from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.html.group_view import ObjectView, list_objects
-from foretell.report.html.plan_view import GroupRow, Query, TargetsView
+from foretell.report.html.plan_rows import GroupRow
+from foretell.report.html.plan_view import TargetsView
+from foretell.report.html.query import Query
 from foretell.report.html.render import make_environment
 from foretell.report.sections.files import describe_files
 from foretell.report.sections.highlights import list_highlights

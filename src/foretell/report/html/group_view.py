@@ -18,7 +18,9 @@ from foretell.report.diffs.versions import (
     collapse_version_bumps,
     describe_version_bumps,
 )
-from foretell.report.html.plan_view import Query, TargetRow, TargetsView, get_kind_label, sum_lines
+from foretell.report.html.plan_rows import TargetRow, get_kind_label, sum_lines
+from foretell.report.html.plan_view import TargetsView
+from foretell.report.html.query import Query
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible

@@ -1,19 +1,27 @@
-"""Build the view model of a plan: rows of change groups, targets and objects, and their filters."""
+"""Build the view model of a plan's page, and filter and sort its tables.
+
+The page has three views of the same results:
+
+- Targets: a row for each cluster or Terraform stack. A `TargetRollup` holds its results.
+- Groups: a row for each *change group*, the targets that have the same changes and status.
+- Objects: a row for each changed object, across all targets.
+
+The server caches a completed plan's view for all users, so request state is passed in as a `Query`
+and never stored. The templates in `templates/` and `server/web/templates/` receive the view as
+`plan`. mypy doesn't check them, so search both directories before you rename an attribute.
+"""
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Container, Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
-from urllib.parse import urlencode
 
 from foretell.model.commit import CommitReport
-from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
-from foretell.model.result import KindChanges, ResourceChange
+from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
-    LineCounts,
     PlanReport,
     TargetCategory,
     build_selector,
@@ -22,222 +30,49 @@ from foretell.model.summary import (
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,
-    UNDEPLOYED,
-    ChangeGroup,
+    SharedChange,
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import is_blocked
 from foretell.report.changes.updates import find_new_versions
+from foretell.report.html.plan_rows import GroupRow, ObjectRow, TargetRow, Variant
+from foretell.report.html.query import Query
 from foretell.report.layout import ReportLayout
-from foretell.report.sections.alerts import list_alerts
-from foretell.report.sections.cells import Cell
-from foretell.report.sections.findings import FindingLine, changes_immutable_field, is_breaking
 from foretell.report.sections.headline.model import DisplayStatus
-from foretell.report.sections.object_table import ChangeRow, describe_action
-from foretell.report.sections.preexisting import list_preexisting_facts
-from foretell.text.invisible import escape_invisible
+from foretell.report.sections.object_table import describe_action
 from foretell.text.stages import rank_rollout
 
 _MAX_TARGETS_IN_MAP = 2000
-NEW = "new"
-"""The filter for targets whose result has changed since the pull request's previous push."""
-
-
-class Query(NamedTuple):
-    """The query string of a plan's page.
-
-    - `show` filters the targets. It's a status, such as `blocked`, or `new`.
-    - `q` is the search text.
-    - `group` is a target's id. The dialog opens with that target's change group.
-    - `object` is the title of the change that is selected in the dialog.
-    - `layout` is `split` for side-by-side diffs, and "" for unified diffs.
-    - `page` is the number of the page of a long table.
-    """
-
-    view: str = ""
-    show: str = ""
-    environment: str = ""
-    q: str = ""
-    group: str = ""
-    kind: str = ""
-    object: str = ""
-    layout: str = ""
-    page: str = ""
-
-    @classmethod
-    def parse(cls, parameters: Mapping[str, str]) -> "Query":
-        """Return the query. Unknown parameters are ignored."""
-        return cls(*(parameters.get(name, "") for name in cls._fields))
-
-    def link(self, **params: str) -> str:
-        """Return a relative link to this page, with `params` set in the query string.
-
-        The link keeps the view and the filters. It closes the dialog, unless `params` has `group`.
-        """
-        values = self._asdict() | {"group": "", "kind": "", "object": ""} | params
-        if params.keys() & {"view", "show", "environment", "q"}:
-            values["page"] = ""
-        pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
-        return f"?{urlencode(pairs, safe='/')}"
-
-
-@dataclass(eq=False)
-class GroupRow:
-    """A change group and the rows of its targets."""
-
-    group: ChangeGroup
-    targets: list["TargetRow"] = field(default_factory=list)
-
-    @property
-    def title(self) -> str:
-        """What happens to its targets, with code in backticks."""
-        first = self.group.targets[0]
-        if first.is_undeployed and first.has_changes:
-            return f"{UNDEPLOYED}: {self.group.title}"
-        return self.group.title
-
-    @cached_property
-    def statuses(self) -> list[DisplayStatus]:
-        """All statuses that apply, such as blocked or changed, the worst first."""
-        target = self.group.targets[0]
-        if target.is_undeployed and target.has_changes:
-            return [DisplayStatus.UNDEPLOYED]
-
-        has_status = {
-            DisplayStatus.BLOCKED: is_blocked(target),
-            DisplayStatus.DELETES: is_breaking(target)
-            or any(is_destructive(change) or scales_to_zero(change) for change in target.resources),
-            DisplayStatus.IMMUTABLE: changes_immutable_field(target),
-            DisplayStatus(self.group.category): True,
-        }
-        return [status for status in DisplayStatus if has_status.get(status)]
-
-    @property
-    def count_by_environment(self) -> Counter[str]:
-        """The number of its targets in each environment, in rollout order."""
-        return Counter(row.environment for row in self.targets)
-
-    @property
-    def icon(self) -> DisplayStatus:
-        """The CSS class of the icon."""
-        return self.statuses[0]
-
-    @cached_property
-    def alerts(self) -> list[FindingLine]:
-        """The findings, denials, errors and diagnostics of its targets, for the dialog."""
-        first = self.group.targets[:1]
-        return list_alerts(first, Destinations(first))
-
-    @cached_property
-    def preexisting_facts(self) -> list[str]:
-        """What would be true of its targets without this change."""
-        return list_preexisting_facts(self.group.targets)
-
-    @cached_property
-    def search_text(self) -> str:
-        """The text to search in: title, objects and rule messages, in lowercase."""
-        objects = (entry.change.short_title for entry in self.group.changes)
-        return " ".join([self.title, *objects, *map(str, self.alerts)]).casefold()
-
-
-@dataclass(eq=False)
-class TargetRow:
-    """A target on a plan's page.
-
-    `is_new` means that the target's result has changed since the pull request's previous push.
-    """
-
-    rollup: TargetRollup
-    name: str
-    group_row: GroupRow
-    is_new: bool
-
-    def __post_init__(self) -> None:
-        self.id = self.rollup.target.id
-        self.environment = self.rollup.target.environment_name
-        # Discovery often gives a deployment, its environment and its resource the same name.
-        names = list(dict.fromkeys(self.name.split(" / ")))
-        self.name = " / ".join(names)
-        self.resource = " / ".join(name for name in names if name != self.environment) or self.name
-        self.lines = sum_lines(self.rollup.results)
-        self.kinds = list(
-            dict.fromkeys(get_kind_label(result.kind) for result in self.rollup.results)
-        )
-        self.filters = [*self.group_row.statuses, *([NEW] if self.is_new else [])]
-        """The values of `Query.show` that match this target."""
-
-    @property
-    def seconds(self) -> float:
-        """The duration of the target's slowest invocation, or 0 if it's unknown."""
-        durations = (
-            invocation.seconds or sum(phase.seconds for phase in invocation.evidence.phases)
-            for invocation in self.rollup.target.invocations
-        )
-        return max(durations, default=0)
-
-    @cached_property
-    def _searchable_names(self) -> str:
-        """The names of the target, and of the policies and rules that ran on it, in lowercase."""
-        rules = (f"{verdict.policy} {verdict.rule}" for verdict in self.rollup.verdicts)
-        return " ".join([self.name, self.rollup.target.ref, *rules]).casefold()
-
-    def matches(self, query: Query, search_text: str) -> bool:
-        """Return whether the target matches the query's filters and search.
-
-        Each search word must occur in `search_text`, or in the name of the target or of one of its
-        policies or rules.
-        """
-        names = self._searchable_names
-        return (
-            query.show in ("", *self.filters)
-            and query.environment in ("", escape_invisible(self.environment))
-            and all(word in names or word in search_text for word in query.q.casefold().split())
-        )
-
-
-class Variant(NamedTuple):
-    """One way in which an object changes. `target` is the first target that gets this change."""
-
-    target: TargetRow
-    change: ResourceChange
-    target_count: int
-
-
-class ObjectRow(NamedTuple):
-    """A row of the Objects view: one object across all targets.
-
-    `count_by_environment` counts the targets on which the object changes. `variants` has an entry
-    for each distinct change, such as 2 → 3 replicas here and 2 → 5 elsewhere.
-    """
-
-    change: ResourceChange
-    count_by_environment: Counter[str]
-    variants: list[Variant]
-
-    def merge_cells(self, make_cell: Callable[[ChangeRow], Cell]) -> Cell:
-        """Return one cell with the distinct values of all variants."""
-        cells = [make_cell(ChangeRow(change.title, change)) for _, change, _ in self.variants]
-        parts = dict.fromkeys(part for cell in cells for part in cell.parts)
-        return Cell(list(parts), cells[0].status)
+_CATEGORY_ORDER = (
+    TargetCategory.CHANGED,
+    TargetCategory.ERRORED,
+    TargetCategory.UNKNOWN,
+    TargetCategory.COMPUTING,
+    TargetCategory.UNSUPPORTED,
+    TargetCategory.UNCHANGED,
+)
 
 
 class TargetsView:
-    """A page's change groups, targets and objects.
+    """The tables of a plan, for both the web UI and HTML files.
 
-    Unaffected targets lose their table row when a plan ends.
-
-    `new_ids` are the targets whose result has changed since the pull request's previous push.
+    Attributes:
+        targets: The rows by target id, in rollout order, such as staging before production.
+        group_count: The number of groups that have changes.
+        count_by_filter: The number of targets that match each value of `Query.show`.
+        has_map: Whether to show the overview with one status icon per target.
     """
 
     def __init__(self, report: CommitReport, new_ids: Container[str] = ()) -> None:
-        targets = sorted(
-            report.targets, key=lambda rollup: rank_rollout(rollup.target.environment_name)
-        )
+        """`new_ids` are the targets whose result has changed since the previous push."""
         self.layout = ReportLayout(report)
         self.is_computing = report.is_computing
         self.headline = self.layout.headline
+
+        targets = sorted(
+            report.targets, key=lambda rollup: rank_rollout(rollup.target.environment_name)
+        )
+        # Every target has a row while the plan runs. Afterwards, only the affected ones do.
         if self.is_computing:
             groups = group_by_changes(targets)
         else:
@@ -246,13 +81,13 @@ class TargetsView:
         self.groups = sorted(
             map(GroupRow, groups), key=lambda row: _CATEGORY_ORDER.index(row.group.category)
         )
-        self.group_count = sum(group.category is TargetCategory.CHANGED for group in groups)
         self.targets = _make_target_rows(targets, self.groups, new_ids)
+
         rows = self.targets.values()
+        self.group_count = sum(group.category is TargetCategory.CHANGED for group in groups)
         self.count_by_filter = Counter(name for row in rows for name in row.filters)
-        """The number of targets that match each value of `Query.show`."""
-        self.has_map = 1 < len(rows) <= _MAX_TARGETS_IN_MAP
         self.count_by_environment = Counter(row.environment for row in rows)
+        self.has_map = 1 < len(rows) <= _MAX_TARGETS_IN_MAP
 
     @cached_property
     def versions(self) -> NewVersions:
@@ -285,45 +120,51 @@ class TargetsView:
 
     def select_first_targets(self, query: Query) -> list[TargetRow]:
         """Return the first matching target of each change group, in the groups' order."""
-        first_target_by_group = {row.group_row: row for row in reversed(self.select_targets(query))}
-        return [first_target_by_group[row] for row in self.groups if row in first_target_by_group]
+        first_targets: dict[GroupRow, TargetRow] = {}
+        for target in self.select_targets(query):
+            first_targets.setdefault(target.group_row, target)
+        return [first_targets[group] for group in self.groups if group in first_targets]
 
     def select_objects(self, query: Query) -> list[ObjectRow]:
         """Return the matching objects of the matching targets, the most dangerous first."""
-        objects: dict[tuple[str, str], ObjectRow] = {}
-        targets_by_object: dict[tuple[str, str], set[TargetRow]] = {}
-        for shared_change in sorted(self._changes, key=lambda item: rank_by_risk(item.change)):
+        objects: dict[_ObjectKey, ObjectRow] = {}
+        # A target counts once, even if it has the same object in several namespaces.
+        targets_by_object: dict[_ObjectKey, set[TargetRow]] = {}
+        for shared_change in sorted(self._changes, key=lambda shared: rank_by_risk(shared.change)):
+            change_by_target = self._match_targets(shared_change, query)
+            if not change_by_target:
+                continue
+
             key = _make_object_key(shared_change.change)
-            search_text = shared_change.change.short_title.casefold()
-            rows = (self.targets[rollup.target.id] for rollup in shared_change.targets)
-            change_by_target = {
-                row: change
-                for row, change in zip(rows, shared_change.variants, strict=True)
-                if row.matches(query, search_text)
-            }
-            if change_by_target:
-                object_row = objects.setdefault(key, ObjectRow(shared_change.change, Counter(), []))
-                first_row, first_change = next(iter(change_by_target.items()))
-                object_row.variants.append(Variant(first_row, first_change, len(change_by_target)))
-                targets_by_object.setdefault(key, set()).update(change_by_target)
+            if key not in objects:
+                objects[key] = ObjectRow(shared_change.change, Counter(), variants=[])
+            first_target, first_change = next(iter(change_by_target.items()))
+            objects[key].variants.append(Variant(first_target, first_change, len(change_by_target)))
+            targets_by_object.setdefault(key, set()).update(change_by_target)
+
         for key, targets in targets_by_object.items():
             objects[key].count_by_environment.update(target.environment for target in targets)
         return list(objects.values())
 
+    def _match_targets(
+        self, shared_change: SharedChange, query: Query
+    ) -> dict[TargetRow, ResourceChange]:
+        """Return the change's targets that match the query, each with its copy of the change."""
+        search_text = shared_change.change.short_title.casefold()
+        rows = (self.targets[rollup.target.id] for rollup in shared_change.targets)
+        return {
+            row: change
+            for row, change in zip(rows, shared_change.variants, strict=True)
+            if row.matches(query, search_text)
+        }
+
 
 class PlanView(TargetsView):
-    """Everything on a plan's page that is the same for all users."""
+    """A plan in the web UI, which adds review marks and the comparison with the previous push."""
 
     def __init__(self, report: PlanReport, commit: CommitReport | None = None) -> None:
-        """For the plan of a whole repository, `commit` has the same targets by deployment."""
-        new_ids = set()
-        if report.push:
-            new_names = {*report.push.new, *report.push.altered}
-            names = format_target_names(report.targets)
-            for rollup, name in zip(report.targets, names, strict=True):
-                if name in new_names:
-                    new_ids.add(rollup.target.id)
-        super().__init__(commit or CommitReport.from_plan(report), new_ids)
+        """If the plan covers a whole repository, `commit` has its targets split by deployment."""
+        super().__init__(commit or CommitReport.from_plan(report), _find_new_target_ids(report))
         self.report = report
 
     @cached_property
@@ -335,38 +176,33 @@ class PlanView(TargetsView):
         )
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
-        """Return a selector for exactly these targets, or None if it would be too long."""
+        """Return a CEL selector for exactly these targets, or None if it would be too long."""
         ids = {row.id for row in rows}
+        # If the plan covers only some resources, naming a whole environment would select too many.
         has_selector = bool(self.report.resource_selector)
         return build_selector(
-            self.report.targets, lambda row: row.target.id in ids, list_resources=has_selector
+            self.report.targets, lambda rollup: rollup.target.id in ids, list_resources=has_selector
         )
 
 
-_CATEGORY_ORDER = (
-    TargetCategory.CHANGED,
-    TargetCategory.ERRORED,
-    TargetCategory.UNKNOWN,
-    TargetCategory.COMPUTING,
-    TargetCategory.UNSUPPORTED,
-    TargetCategory.UNCHANGED,
-)
+def _find_new_target_ids(report: PlanReport) -> set[str]:
+    """Return the targets that are new, or have a different result, since the previous push."""
+    if not report.push:
+        return set()
+    new_names = {*report.push.new, *report.push.altered}
+    named_targets = zip(format_target_names(report.targets), report.targets, strict=True)
+    return {rollup.target.id for name, rollup in named_targets if name in new_names}
 
 
-def get_kind_label(kind: str) -> str:
-    """Return the display name of a result kind. An empty kind is shown as `Manifest`."""
-    return kind or "Manifest"
+class _ObjectKey(NamedTuple):
+    """Identifies a row of the Objects view. It omits the namespace, which can vary by target."""
+
+    short_title: str
+    action: str
 
 
-def sum_lines(counts: Sequence[KindChanges | LineCounts]) -> LineCounts:
-    """Add up the added and the removed lines."""
-    return LineCounts(
-        sum(count.additions for count in counts), sum(count.deletions for count in counts)
-    )
-
-
-def _make_object_key(change: ResourceChange) -> tuple[str, str]:
-    return change.short_title, describe_action(change)
+def _make_object_key(change: ResourceChange) -> _ObjectKey:
+    return _ObjectKey(change.short_title, describe_action(change))
 
 
 def _make_target_rows(
@@ -377,7 +213,7 @@ def _make_target_rows(
     rows: dict[str, TargetRow] = {}
     for rollup, name in zip(targets, format_target_names(targets), strict=True):
         if group_row := group_rows.get(rollup.target.id):
-            is_new = rollup.target.id in new_ids
-            row = rows[rollup.target.id] = TargetRow(rollup, name, group_row, is_new)
+            row = TargetRow(rollup, name, group_row, is_new=rollup.target.id in new_ids)
+            rows[row.id] = row
             group_row.targets.append(row)
     return rows

@@ -13,7 +13,7 @@ from foretell.model.plan import Plan, PlanStatus
 from foretell.model.pull_request import PullRequest
 from foretell.model.summary import Conclusion, Summary, choose_conclusion
 from foretell.report.html.paging import select_page
-from foretell.report.html.plan_view import Query
+from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.services import get_services

@@ -15,7 +15,7 @@ from foretell.engine.store.pages import DeploymentPlan
 from foretell.errors import InvalidRequest
 from foretell.model.summary import Summary
 from foretell.report.html.paging import select_page
-from foretell.report.html.plan_view import Query
+from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader

@@ -16,7 +16,8 @@ from fastapi.responses import StreamingResponse
 from foretell.errors import NotFound, Unavailable
 from foretell.model.plan import PlanId
 from foretell.report.html.paging import ROWS_PER_PAGE, select_page
-from foretell.report.html.plan_view import PlanView, Query
+from foretell.report.html.plan_view import PlanView
+from foretell.report.html.query import Query
 from foretell.server.api.routes.plans import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
 from foretell.server.web import plan

@@ -18,7 +18,9 @@ from foretell.model.plan import Plan, PlanStatus, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
 from foretell.report.html.group_view import GroupView, find_inline_diff
-from foretell.report.html.plan_view import PlanView, Query, TargetRow
+from foretell.report.html.plan_rows import TargetRow
+from foretell.report.html.plan_view import PlanView
+from foretell.report.html.query import Query
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.server.api.approvals import get_approval_reader, list_plan_hashes
 from foretell.server.api.requests import OverrideBody, validate

@@ -13,7 +13,8 @@ from foretell.engine.steps.submit import cancel
 from foretell.model.commit import CommitReport
 from foretell.model.result import Evidence
 from foretell.report.document.schema import DiffMode
-from foretell.report.html.plan_view import PlanView, Query
+from foretell.report.html.plan_view import PlanView
+from foretell.report.html.query import Query
 from foretell.report.markdown.check import make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.server.api.events import stream_plan_events
