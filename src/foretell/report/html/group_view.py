@@ -1,13 +1,22 @@
-"""Build the view model of the dialog that shows one target's diffs on a plan's page."""
+"""Build the view model of the dialog that shows diffs on a plan's page.
 
+A *change group* is a set of targets (clusters or Terraform stacks) that get the same changes. Its
+dialog shows the diffs of one of those targets. A target can have results of several *kinds*, such
+as `manifest` and Helm `values`, and the dialog shows one at a time. In this module, "kind" never
+means a Kubernetes kind.
+
+The templates `plan/group.html` and, in `server/web/`, `plan/dialog.html` read these attributes.
+"""
+
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
 from foretell.model.result import ResourceChange
-from foretell.model.rollup import aggregate_has_changes
-from foretell.model.summary import LineCounts
+from foretell.model.rollup import TargetRollup, aggregate_has_changes
+from foretell.model.summary import ChangeKey, ChangeKeys, LineCounts
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.sentences import format_predicate, list_facts, name_object
@@ -34,22 +43,48 @@ MAX_INLINE_LINES = 60
 """The longest diff that a plan's page shows without the dialog."""
 
 
-class Hunks(NamedTuple):
-    """An object's diff, split into visible and collapsed hunks.
+class GroupView:
+    """The dialog for one target.
 
-    `collapsed` maps a caption, such as "2 other lines only swap 1.0.0 for 1.1.0.", to its hunks.
-    `bumps_if_version_only` has the old and new versions, or is empty if anything else changes.
+    Attributes:
+        kinds: The totals for each kind of result.
+        kind: The selected kind, or "" if the target has no results.
+        objects: All of the target's changed objects.
+        diffs: The changed objects of the selected kind.
     """
 
-    visible: str
-    collapsed: dict[str, str]
-    bumps_if_version_only: list[VersionBump]
+    def __init__(self, plan: TargetsView, target: TargetRow, query: Query) -> None:
+        self.target = target
+        self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
+        self.objects = list_objects(plan, target)
+        for view in self.objects:
+            # `Query.link` escapes invisible characters, so compare the escaped names.
+            view.is_selected = escape_invisible(view.change.title) == query.object
+
+        self.kind = self._choose_kind(query)
+        self.diffs = [view for view in self.objects if view.kind == self.kind]
+        _limit_preloading(self.diffs)
+
+    def _choose_kind(self, query: Query) -> str:
+        """Prefer the requested kind, then the selected object's, then the first object's."""
+        for kind in self.kinds:
+            if escape_invisible(kind) == query.kind:
+                return kind
+        for view in self.objects:
+            if view.is_selected:
+                return view.kind
+        if self.objects:
+            return self.objects[0].kind
+        return next(iter(self.kinds), "")
 
 
 class KindSummary(NamedTuple):
-    """The totals of a target's results of one kind, such as `manifest` or `values`.
+    """The totals of a target's results of one kind.
 
-    `other_diff` shows a difference that doesn't count as a change.
+    Attributes:
+        has_changes: None if unknown.
+        other_diff: A difference that doesn't count as a change, such as an Argo CD Application
+            that only gets a new revision.
     """
 
     lines: LineCounts
@@ -57,11 +92,28 @@ class KindSummary(NamedTuple):
     other_diff: str
 
 
+class Hunks(NamedTuple):
+    """An object's diff, split into visible and collapsed hunks.
+
+    Attributes:
+        collapsed: Hunks by their caption, such as "2 other lines only swap 1.0.0 for 1.1.0."
+        bumps_if_version_only: The old and new versions. Empty if anything else changes.
+    """
+
+    visible: str
+    collapsed: dict[str, str]
+    bumps_if_version_only: list[VersionBump]
+
+
 @dataclass
 class ObjectView:
     """The diff of one object on one target.
 
-    If `is_preloaded` is False, the dialog shows a link in place of the diff.
+    Attributes:
+        shared_change: The change across all targets that get it.
+        change: This target's copy, whose namespace and context lines may differ from the others.
+        versions: The image and chart updates of the whole plan.
+        is_preloaded: If False, the dialog shows a link in place of the diff.
     """
 
     shared_change: SharedChange
@@ -73,29 +125,30 @@ class ObjectView:
 
     @cached_property
     def hunks(self) -> Hunks:
-        """Collapse the hunks that only bump versions."""
-        change = self.change
-        hunks = list_hunks(change)
-        if not hunks or not change.is_object_update:
-            return Hunks(change.diff, {}, [])
-        is_dangerous = rank_by_risk(change) <= DENIAL_RANK
-        result = collapse_version_bumps(change, None if is_dangerous else self.versions)
-        visible = {hunk.text for hunk in list_hunks(result.change)}
+        """The diff, with version-only hunks collapsed unless the change is dangerous."""
+        hunks = list_hunks(self.change)
+        if not hunks or not self.change.is_object_update:
+            return Hunks(self.change.diff, collapsed={}, bumps_if_version_only=[])
+
+        is_dangerous = rank_by_risk(self.change) <= DENIAL_RANK  # lower ranks are riskier
+        shortened = collapse_version_bumps(self.change, None if is_dangerous else self.versions)
+        visible_diff, _ = sort_hunks(shortened.change)
+
+        visible_hunks = {hunk.text for hunk in list_hunks(shortened.change)}
+        hidden_hunks = [hunk.text for hunk in hunks if hunk.text not in visible_hunks]
         collapsed = {}
-        if bump_hunks := [hunk.text for hunk in hunks if hunk.text not in visible]:
-            caption = " ".join(describe_version_bumps(result.collapsed_lines))
-            collapsed[caption] = "".join(bump_hunks)
-        bumps = (
-            list(result.shown_lines + result.collapsed_lines)
-            if result.changes_only_versions
-            else []
-        )
-        diff, _ = sort_hunks(result.change)
-        return Hunks(diff, collapsed, bumps)
+        if hidden_hunks:
+            caption = " ".join(describe_version_bumps(shortened.collapsed_lines))
+            collapsed[caption] = "".join(hidden_hunks)
+
+        bumps = []
+        if shortened.changes_only_versions:
+            bumps = list(shortened.shown_lines + shortened.collapsed_lines)
+        return Hunks(visible_diff, collapsed, bumps)
 
     @cached_property
     def description(self) -> str:
-        """What happens to the object, as the table says it."""
+        """The change in words, as in the table of changes, but without the object's name."""
         facts = list_facts(self.change, name_object(self.change), find_new_versions([self.change]))
         return ", and ".join(format_predicate(fact.predicate) for fact in facts)
 
@@ -105,45 +158,67 @@ class ObjectView:
         return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.bumps_if_version_only)
 
 
-class GroupView:
-    """The dialog for one target. It shows one kind of result at a time, such as `manifest`.
-
-    `objects` has all the target's changes. `diffs` has only the changes of the selected `kind`.
-    """
-
-    def __init__(self, plan: TargetsView, target: TargetRow, query: Query) -> None:
-        self.target = target
-        self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
-        self.objects = list_objects(plan, target)
-        for diff in self.objects:
-            diff.is_selected = escape_invisible(diff.change.title) == query.object
-        preferred_kinds = (
-            *(kind for kind in self.kinds if escape_invisible(kind) == query.kind),
-            *(diff.kind for diff in self.objects if diff.is_selected),
-            *(diff.kind for diff in self.objects),
-            *self.kinds,
-        )
-        self.kind = next(iter(preferred_kinds), "")
-        self.diffs = [diff for diff in self.objects if diff.kind == self.kind]
-        lines_left = MAX_PRELOADED_LINES
-        for diff in self.diffs[1:]:
-            line_count = diff.change.diff.count("\n")
-            diff.is_preloaded = diff.is_selected or line_count <= lines_left
-            if line_count <= lines_left:
-                lines_left -= line_count
-
-
 def find_inline_diff(plan: TargetsView) -> GroupView | None:
     """Return the view of the plan's only change group, if its diffs are short enough to inline."""
     changed = [row for row in plan.groups if DisplayStatus.CHANGED in row.statuses]
     if plan.is_computing or len(changed) != 1:
         return None
 
-    (group,) = changed
-    line_count = sum(entry.change.diff.count("\n") for entry in group.group.changes)
+    (row,) = changed
+    line_count = sum(entry.change.diff.count("\n") for entry in row.group.changes)
     if not 0 < line_count <= MAX_INLINE_LINES:
         return None
-    return GroupView(plan, group.targets[0], Query())
+    return GroupView(plan, row.targets[0], Query())
+
+
+def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
+    """Return a target's diffs, minor ones last."""
+    object_changes = _index_object_changes(target.rollup)
+    objects = []
+    for shared_change in target.group_row.group.changes:
+        if shared_change.key in object_changes:
+            change, kind = object_changes[shared_change.key]
+        else:
+            # Grouping creates the changes for diffs without objects, such as Helm values, and
+            # always sets their `result_kind`.
+            variants = zip(shared_change.targets, shared_change.variants, strict=True)
+            change = next(variant for rollup, variant in variants if rollup is target.rollup)
+            kind = change.result_kind
+        objects.append(ObjectView(shared_change, change, get_kind_label(kind), plan.versions))
+    return sorted(objects, key=lambda view: view.is_minor)
+
+
+class _ChangeWithKind(NamedTuple):
+    """An object's change, and the kind of the result that contains it.
+
+    `change.result_kind` is no substitute: the agent that planned the target may leave it empty.
+    """
+
+    change: ResourceChange
+    kind: str
+
+
+def _index_object_changes(rollup: TargetRollup) -> dict[ChangeKey, _ChangeWithKind]:
+    """Return a target's changed objects by their `SharedChange.key`."""
+    # Keys number equal changes, so this order must match the one in `group_by_changes`.
+    entries = [
+        _ChangeWithKind(change, result.kind)
+        for result in rollup.deciding_results
+        for change in result.resources
+    ]
+    keys = [key for key, _ in ChangeKeys().assign(entry.change for entry in entries)]
+    return dict(zip(keys, entries, strict=True))
+
+
+def _limit_preloading(views: Sequence[ObjectView]) -> None:
+    """Clear `is_preloaded` on the diffs that don't fit in `MAX_PRELOADED_LINES`."""
+    lines_left = MAX_PRELOADED_LINES
+    for view in views[1:]:
+        line_count = view.change.diff.count("\n")
+        if line_count <= lines_left:
+            lines_left -= line_count
+        elif not view.is_selected:
+            view.is_preloaded = False
 
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
@@ -152,17 +227,3 @@ def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
     has_changes = aggregate_has_changes(result.has_changes for result in results)
     diffs = [result.diff or "" for result in results if result.is_only_information]
     return KindSummary(sum_lines(results), has_changes, "".join(filter(has_hunks, diffs)))
-
-
-def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
-    """Return a target's diffs, minor ones last."""
-    group, rollup = target.group_row.group, target.rollup
-    # Take each change's kind from its result, because agents may leave `change.result_kind` empty.
-    kinds = {id(change): result.kind for result in rollup.results for change in result.resources}
-    objects = []
-    for shared_change in group.changes:
-        variants = zip(shared_change.targets, shared_change.variants, strict=True)
-        change = next(variant for other_rollup, variant in variants if other_rollup is rollup)
-        kind = get_kind_label(kinds.get(id(change), change.result_kind))
-        objects.append(ObjectView(shared_change, change, kind, plan.versions))
-    return sorted(objects, key=lambda diff: diff.is_minor)
