@@ -1,7 +1,8 @@
 """Derive the columns of a plan's HTML tables from the columns in `report.sections`.
 
 By default, a table shows a report column unchanged. It can also replace the column with *custom
-columns*, which have links and symbols. Their markup is in the template `plan/tables.html`.
+columns*, which have links and symbols. Their markup is in the template `plan/tables.html`,
+which selects it by title. If you add or rename a custom column, update that template too.
 """
 
 from collections.abc import Callable, Mapping, Sequence

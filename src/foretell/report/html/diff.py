@@ -1,4 +1,8 @@
-"""Write a diff as HTML, unified or side by side. A template is too slow for 40,000 lines."""
+"""Render a diff as HTML, unified or side by side.
+
+A Jinja template is too slow for 40,000 lines, so this module builds the markup itself. Nothing is
+escaped automatically: all text from the diff must go through `_escape`.
+"""
 
 import html
 import re
@@ -22,49 +26,65 @@ _BLOCK_LINES = 200
 If you change this number, also change the height of `.full` under `.diff` in page.css.
 """
 _HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
+"""Matches `@@ -8,3 +8,4 @@ spec.ports`: the optional first line numbers, and the YAML path."""
 _EMPTY_CELL = '<div class="gap"></div>'
 _HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}
 
 
 class _NumberedLine(NamedTuple):
-    """A diff line with its old and new line number. For an added line, for example, `old` is ""."""
+    """A diff line with its old and new line number. For an added line, `old` is None."""
 
     line: DiffLine
-    old: int | str = ""
-    new: int | str = ""
+    old: int | None
+    new: int | None
 
     @property
     def sign(self) -> str:
         return self.line.text[:1]
 
 
-def render_diff(diff: str, is_split: bool = False, limit: int | None = None) -> Markup:
+def render_diff(diff: str, *, is_split: bool = False, limit: int | None = None) -> Markup:
     """Return a diff as HTML. `limit` caps the number of lines, and also shortens long lines."""
-    lines, omitted_count = format_diff_lines(diff, limit) if limit else (list_diff_lines(diff), 0)
-    numbered = _number_lines(lines)
-    rows = list(_render_side_by_side(numbered) if is_split else map(_render_line, numbered))
+    if limit:
+        lines, omitted_count = format_diff_lines(diff, limit)
+    else:
+        lines = list_diff_lines(diff)
+        omitted_count = 0
+
+    numbered_lines = _number_lines(lines)
+    if is_split:
+        layout = "split"
+        rows = list(_render_side_by_side(numbered_lines))
+    else:
+        # A Terraform plan, for example, has no hunk headers and thus no line numbers.
+        layout = "unified" if "@@ -" in diff else "unnumbered"
+        rows = [_render_line(line) for line in numbered_lines]
     if omitted_count:
         rows.append(f'<div class="hunk">… {omitted_count:,} more lines: see --output json</div>')
-    blocks = (rows[start : start + _BLOCK_LINES] for start in range(0, len(rows), _BLOCK_LINES))
-    body = "".join(
-        f'<div class="{"full " if len(block) == _BLOCK_LINES else ""}block">{"".join(block)}</div>'
-        for block in blocks
-    )
-    inline_layout = "unified" if "@@ -" in diff else "unnumbered"
-    layout = "split" if is_split else inline_layout
-    return Markup(f'<div class="diff {layout}">{body}</div>')
+    return Markup(f'<div class="diff {layout}">{"".join(_render_blocks(rows))}</div>')
+
+
+def _render_blocks(rows: list[str]) -> Iterator[str]:
+    for start in range(0, len(rows), _BLOCK_LINES):
+        block = rows[start : start + _BLOCK_LINES]
+        css_class = "full block" if len(block) == _BLOCK_LINES else "block"
+        yield f'<div class="{css_class}">{"".join(block)}</div>'
 
 
 def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
-    """Yield each diff line with its old and new line number, "" where it has none."""
-    old_numbers: Iterator[int | str] = repeat("")
-    new_numbers = old_numbers
+    """Number the lines, restarting at each hunk header. Lines before the first get no numbers."""
+    old_numbers: Iterator[int | None] = repeat(None)
+    new_numbers: Iterator[int | None] = repeat(None)
     for line in lines:
+        header = _HUNK_HEADER.match(line.text)
+        if header and header["old"]:
+            old_numbers = count(int(header["old"]))
+            new_numbers = count(int(header["new"]))
+
         sign = line.text[:1]
-        if (hunk := _HUNK_HEADER.match(line.text)) and hunk["old"]:
-            old_numbers, new_numbers = count(int(hunk["old"])), count(int(hunk["new"]))
-        old = next(old_numbers) if sign in " -" else ""
-        new = next(new_numbers) if sign in " +" else ""
+        is_context = sign in (" ", "")
+        old = next(old_numbers) if is_context or sign == "-" else None
+        new = next(new_numbers) if is_context or sign == "+" else None
         yield _NumberedLine(line, old, new)
 
 
@@ -89,20 +109,24 @@ def _render_context_row(row: _NumberedLine) -> str:
     """Render an unchanged line twice, once per column. A hunk header is rendered only once."""
     if _HUNK_HEADER.match(row.line.text):
         return _render_line(row)
-    return _render_line(row._replace(new="")) + _render_line(row._replace(old=""))
+    return _render_line(row._replace(new=None)) + _render_line(row._replace(old=None))
 
 
 def _render_line(row: _NumberedLine) -> str:
-    text, span = row.line.text, row.line.changed
+    text = row.line.text
     if hunk := _HUNK_HEADER.match(text):
         return f'<div class="hunk">{_escape(hunk["path"].strip("@ "))}</div>'
-    if span:
+
+    if span := row.line.changed:
         parts = text[: span.start], text[span.start : span.stop], text[span.stop :]
         content = "{}<mark>{}</mark>{}".format(*map(_escape, parts))
     else:
         content = _escape(text)
+
+    old = "" if row.old is None else row.old
+    new = "" if row.new is None else row.new
     opening, closing = _HTML_TAGS.get(row.sign, ("<div", "</div>"))
-    return f'{opening} data-old="{row.old}" data-new="{row.new}">{content}{closing}'
+    return f'{opening} data-old="{old}" data-new="{new}">{content}{closing}'
 
 
 def _escape(text: str) -> str:

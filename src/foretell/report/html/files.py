@@ -1,6 +1,7 @@
 """Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
 from foretell.model.commit import CommitReport
+from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.html.group_view import ObjectView, list_objects
@@ -16,21 +17,54 @@ MAX_DIFF_LINES = 2_000
 """The limit for each diff. A file needs one because it has the diffs of all groups at once."""
 
 
-class _CommitView(TargetsView):
-    """A report in an HTML file, with an anchor for each change group.
+def render_plan_file(report: CommitReport) -> str:
+    """Return the report as an HTML document."""
+    return render_file(
+        "plans.html",
+        plan=_CommitView(report),
+        query=Query(),
+        file_counts=describe_files(report.files),
+    )
 
-    If several change groups have the same change, only the first shows its diff. The others link to
-    it.
+
+def render_comparison_file(report: TargetReport, old_name: str, new_name: str) -> str:
+    """Return the result of `foretell diff` as HTML, given the names of its two inputs."""
+    return render_file(
+        "comparison.html",
+        sides=(old_name, new_name),
+        report=report,
+        highlights=list_highlights(report.groups, count_charts(report.groups)),
+        columns=CHANGE_COLUMNS,
+        rows=report.list_rows(),
+    )
+
+
+def render_file(template: str, **values: object) -> str:
+    """Render a template in `templates/file/` as a complete HTML document."""
+    page = make_environment().get_template(f"file/{template}")
+    return page.render(values, is_file=True, line_limit=MAX_DIFF_LINES)
+
+
+class _CommitView(TargetsView):
+    """The view model of `file/plans.html`.
+
+    A file can't open dialogs. It has a section for each change group (the clusters or stacks that
+    get the same changes), and links jump to those sections.
+
+    Attributes:
+        sections: The change groups, the most dangerous first.
+        first_row_by_change: The section that shows each diff. Later sections link to it.
     """
 
     def __init__(self, report: CommitReport) -> None:
         super().__init__(report)
         self.report = report
-        rows = self.sections = sorted(self.groups, key=lambda row: row.group.rank)
-        self.anchors = {row: f"group-{index}" for index, row in enumerate(rows, 1)}
-        self.first_row_by_change = {
-            change: row for row in reversed(rows) for change in row.group.changes
-        }
+        self.sections = sorted(self.groups, key=lambda row: row.group.rank)
+        self.anchors = {row: f"group-{index}" for index, row in enumerate(self.sections, 1)}
+        self.first_row_by_change: dict[SharedChange, GroupRow] = {}
+        for row in self.sections:
+            for change in row.group.changes:
+                self.first_row_by_change.setdefault(change, row)
 
     def link(self, group: str = "", show: str = "", **_: str) -> str:
         """Return a link to a change group's anchor. Templates call this in place of `Query.link`.
@@ -44,31 +78,3 @@ class _CommitView(TargetsView):
 
     def list_objects(self, row: GroupRow) -> list[ObjectView]:
         return list_objects(self, row.targets[0])
-
-
-def render_plan_file(report: CommitReport) -> str:
-    """Return the report as an HTML document."""
-    return render_file(
-        "plans.html",
-        plan=_CommitView(report),
-        query=Query(),
-        file_counts=describe_files(report.files),
-    )
-
-
-def render_comparison_file(report: TargetReport, before: str, after: str) -> str:
-    """Return the result of `foretell diff` as HTML. `before` and `after` are the input names."""
-    return render_file(
-        "comparison.html",
-        sides=(before, after),
-        report=report,
-        highlights=list_highlights(report.groups, count_charts(report.groups)),
-        columns=CHANGE_COLUMNS,
-        rows=report.list_rows(),
-    )
-
-
-def render_file(template: str, **values: object) -> str:
-    """Render a template of the directory `file` as a complete HTML document."""
-    page = make_environment().get_template(f"file/{template}")
-    return page.render(values, is_file=True, line_limit=MAX_DIFF_LINES)

@@ -19,8 +19,14 @@ class TablePage(Generic[T]):
 
 
 def select_page(rows: Sequence[T], number: str, size: int = ROWS_PER_PAGE) -> TablePage[T]:
-    """Return the page that a query string asks for, or else the nearest one that exists."""
-    count = max(math.ceil(len(rows) / size), 1)
-    wanted = int(number[:9]) if number.isdecimal() else 1
-    index = min(max(wanted, 1), count) - 1
-    return TablePage(rows[index * size : (index + 1) * size], index + 1, count)
+    """Return the page with a number from a query string, or else the nearest one that exists.
+
+    >>> select_page(["a", "b", "c"], "7", size=2)
+    TablePage(rows=['c'], number=2, count=2)
+    """
+    page_count = max(math.ceil(len(rows) / size), 1)
+    # The number is untrusted, and `int` raises an error for thousands of digits.
+    requested = int(number[:9]) if number.isdecimal() else 1
+    page_number = min(max(requested, 1), page_count)
+    start = (page_number - 1) * size
+    return TablePage(rows[start : start + size], page_number, page_count)

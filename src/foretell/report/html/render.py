@@ -1,4 +1,4 @@
-"""Render the Jinja templates, and load the styles and scripts that they refer to."""
+"""Set up Jinja, and load the styles and scripts that the templates refer to."""
 
 import shlex
 from functools import cache
@@ -73,11 +73,9 @@ def make_environment(*packages: str) -> Environment:
         split_code=split_code,
         describe_action=describe_action,
         describe_unaffected=describe_unaffected,
-        is_file=False,
         select_page=select_page,
         TablePage=TablePage,
         list_approvals=list_approvals,
-        line_limit=None,
         get_asset_url=_get_asset_url,
         list_group_columns=list_group_columns,
         list_object_columns=list_object_columns,
@@ -85,5 +83,8 @@ def make_environment(*packages: str) -> Environment:
         load_assets=load_assets,
         make_page_path=make_page_path,
         render_diff=render_diff,
+        # The defaults for the web UI. `files.render_file` overrides them.
+        is_file=False,
+        line_limit=None,
     )
     return environment
