@@ -206,7 +206,8 @@ def _index_object_changes(rollup: TargetRollup) -> dict[ChangeKey, _ChangeWithKi
         for result in rollup.deciding_results
         for change in result.resources
     ]
-    keys = [key for key, _ in ChangeKeys().assign(entry.change for entry in entries)]
+    keyed_changes = ChangeKeys().assign(entry.change for entry in entries)
+    keys = [key for key, _ in keyed_changes]
     return dict(zip(keys, entries, strict=True))
 
 

@@ -134,11 +134,11 @@ class TargetRow:
 
     @property
     def seconds(self) -> float:
-        """The duration of the slowest tool run for this target, or 0 if it's unknown."""
-        durations = (
-            invocation.seconds or sum(phase.seconds for phase in invocation.evidence.phases)
-            for invocation in self.rollup.target.invocations
-        )
+        """The duration of the slowest agent that planned this target, or 0 if it's unknown."""
+        durations = []
+        for invocation in self.rollup.target.invocations:
+            phases = invocation.evidence.phases
+            durations.append(invocation.seconds or sum(phase.seconds for phase in phases))
         return max(durations, default=0)
 
     @cached_property

@@ -62,6 +62,7 @@ def make_environment(*packages: str) -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
+
     environment.filters.update(
         abbreviate=abbreviate_hashes,
         pluralize=format_count,

@@ -86,7 +86,8 @@ def compute_fair_share(sizes: Sequence[int], budget: int) -> int:
     >>> compute_fair_share([10, 100, 200], budget=110)  # 10 + 50 + 50
     50
     """
-    remaining, count = budget, len(sizes)
+    remaining = budget
+    count = len(sizes)
     for size in sorted(sizes):
         if size * count > remaining:
             return max(remaining // count, 0)

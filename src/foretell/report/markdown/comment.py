@@ -79,8 +79,8 @@ def format_comment(
 def _format_above_table(report: PlanReport) -> Iterator[str]:
     """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield _TITLE
-    name, tag = escape_inline(report.deployment_name), escape_inline(report.tag)
-    title = f"**Deployment:** {name} **Version:** {tag}"
+    name = escape_inline(report.deployment_name)
+    title = f"**Deployment:** {name} **Version:** {escape_inline(report.tag)}"
     if report.github:
         timestamp = report.created_at.strftime("%Y-%m-%d %H:%M UTC")
         title += f" **Commit:** {format_short_sha(report.github.sha)} at {timestamp}"
