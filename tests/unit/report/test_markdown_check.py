@@ -1,5 +1,6 @@
 """Checks and commit statuses: length, escaping and conclusions."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -14,6 +15,13 @@ from foretell.report.markdown.check import (
     make_plan_check,
     make_target_check,
     truncate_with_hash,
+)
+from tests.support.report.golden_plans import (
+    Scenario,
+    make_invocation,
+    make_result,
+    make_target,
+    update_image,
 )
 from tests.support.report.markdown import assert_well_formed, hostile_texts, seeds
 from tests.support.report.random_reports import RandomValues
@@ -82,3 +90,14 @@ def test_a_fair_share_is_the_largest_that_fits(sizes: list[int], budget: int) ->
     assert sum(min(size, share) for size in sizes) <= budget or share == 0
     if share < max(sizes, default=0):
         assert sum(min(size, share + 1) for size in sizes) > budget
+
+
+def test_each_kind_of_a_cut_section_is_shown_or_counted() -> None:
+    results = [make_result(f"kind{index}", update_image("web", "1.2.0")) for index in range(4)]
+    report = Scenario([make_target("prod", "eu", make_invocation(*results))]).report()
+
+    for limit in range(150, 1_000, 10):
+        text = make_target_check(report, report.targets[0], limit).text
+        note = re.search(r"(\d) kinds? left out", text)
+        omitted_count = int(note[1]) if note else 0
+        assert text.count("**kind") + omitted_count == len(results), limit

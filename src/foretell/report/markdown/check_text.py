@@ -12,7 +12,7 @@ The size limit is divided among the sections, and each section divides its budge
 Limits and budgets are in characters.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from foretell.model.result import Status
@@ -105,14 +105,16 @@ class _AgentSection:
         blocks = list(
             render_within_budget(results, budget - len(heading), _measure_result, _format_result)
         )
-        omitted_count = len(results) - len(blocks)
-        if not omitted_count:
+        if len(blocks) == len(results):
             return "\n\n".join([heading, *blocks])
 
-        note = f"*{format_count(omitted_count, 'kind')} left out to fit.*"
-        paragraphs = list(_take_fitting_paragraphs([heading, *blocks], budget - len(note)))
-        # Without the heading, the note would seem to belong to the previous agent.
-        return "\n\n".join([*paragraphs, note]) if paragraphs else ""
+        # The note needs space too, which can displace further results.
+        for shown_count in range(len(blocks), -1, -1):
+            note = f"*{format_count(len(results) - shown_count, 'kind')} left out to fit.*"
+            text = "\n\n".join([heading, *blocks[:shown_count], note])
+            if len(text) <= budget:
+                return text
+        return ""  # without the heading, the note would seem to belong to the previous agent
 
     def _format_heading(self) -> str:
         """Return the headings of the targets and the agent, followed by the agent's message."""
@@ -130,15 +132,6 @@ class _AgentSection:
         notes = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
         paragraphs += [escape_inline(note) for note in notes if note]
         return "\n\n".join(paragraphs)
-
-
-def _take_fitting_paragraphs(paragraphs: Sequence[str], budget: int) -> Iterator[str]:
-    """Yield the first paragraphs that fit in `budget` characters, including separators."""
-    for paragraph in paragraphs:
-        budget -= len(paragraph) + PARAGRAPH_BREAK_LENGTH
-        if budget < 0:
-            return
-        yield paragraph
 
 
 def _measure_result(result: ResultState) -> int:
