@@ -17,9 +17,7 @@ from typing import NamedTuple
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.result import KindChanges, ResourceChange
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    LineCounts,
-)
+from foretell.model.summary import LineCounts
 from foretell.report.changes.change_groups import UNDEPLOYED, ChangeGroup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import is_blocked

@@ -21,12 +21,7 @@ from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
 from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    PlanReport,
-    TargetCategory,
-    build_selector,
-    format_target_names,
-)
+from foretell.model.summary import PlanReport, TargetCategory, build_selector, format_target_names
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,

@@ -20,16 +20,9 @@ from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Finding, Severity
 from foretell.model.impact import PAST_TENSE
 from foretell.model.result import Action
-from foretell.model.rollup import (
-    TargetRollup,
-    pair_findings_with_files,
-)
-from foretell.model.summary import (
-    format_target_name,
-)
-from foretell.report.markdown.escape import (
-    replace_invisible,
-)
+from foretell.model.rollup import TargetRollup, pair_findings_with_files
+from foretell.model.summary import format_target_name
+from foretell.report.markdown.escape import replace_invisible
 from foretell.report.sections.findings import LABELS
 from foretell.text.wording import join_names
 

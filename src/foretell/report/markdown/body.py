@@ -18,23 +18,14 @@ from collections.abc import Iterable, Sequence
 
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    format_target_name,
-)
+from foretell.model.summary import format_target_name
 from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
 from foretell.report.changes.destinations import Destinations
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.markdown.budget import (
-    PARAGRAPH_BREAK_LENGTH,
-    join_paragraphs,
-)
+from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, join_paragraphs
 from foretell.report.markdown.escape import escape_html, escape_inline
 from foretell.report.markdown.findings import format_finding_lines
-from foretell.report.markdown.table import (
-    format_highlights,
-    format_target_table,
-    join_target_names,
-)
+from foretell.report.markdown.table import format_highlights, format_target_table, join_target_names
 from foretell.report.markdown.truncation import (
     CollapsibleDiff,
     append_diffs_within_limit,

@@ -18,10 +18,7 @@ from dataclasses import dataclass
 
 from foretell.model.commit import CommitReport, describe_failure
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import (
-    TargetRollup,
-    select_affected,
-)
+from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import (
     Conclusion,
     PlanReport,
@@ -39,11 +36,7 @@ from foretell.report.markdown.annotations import Annotation, make_annotations
 from foretell.report.markdown.budget import join_paragraphs
 from foretell.report.markdown.check_text import format_plan_text, format_target_text
 from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
-from foretell.report.markdown.escape import (
-    escape_inline,
-    to_single_line,
-    truncate_lines,
-)
+from foretell.report.markdown.escape import escape_inline, to_single_line, truncate_lines
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table
 from foretell.report.sections.alerts import list_alerts

@@ -16,21 +16,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from foretell.model.result import Status
-from foretell.model.rollup import (
-    AgentRollup,
-    ResultState,
-    TargetRollup,
-)
-from foretell.model.summary import (
-    format_target_names,
-)
+from foretell.model.rollup import AgentRollup, ResultState, TargetRollup
+from foretell.model.summary import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.comparison import list_object_diffs
 from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, render_within_budget
-from foretell.report.markdown.escape import (
-    escape_inline,
-    to_single_line,
-)
+from foretell.report.markdown.escape import escape_inline, to_single_line
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
 from foretell.report.markdown.table import join_target_names
 from foretell.report.markdown.truncation import format_truncated_diff

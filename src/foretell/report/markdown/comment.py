@@ -13,21 +13,14 @@ from foretell.model.commit import describe_failure
 from foretell.model.plan import PlanStatus
 from foretell.model.result import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import (
-    PlanReport,
-    PushChanges,
-    describe_unaffected,
-    format_summary_line,
-)
+from foretell.model.summary import PlanReport, PushChanges, describe_unaffected, format_summary_line
 from foretell.report.changes.destinations import Destinations
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_text
 from foretell.report.markdown.next_steps import format_next_steps
-from foretell.report.markdown.table import (
-    join_target_names,
-)
+from foretell.report.markdown.table import join_target_names
 from foretell.report.sections.approvals import APPROVALS, list_approvals
 from foretell.report.sections.baselines import describe_baselines
 from foretell.report.sections.preexisting import list_preexisting_facts

@@ -23,11 +23,7 @@ from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.markdown.budget import join_lines_within_limit, join_paragraphs
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
-from foretell.report.markdown.escape import (
-    escape_inline,
-    format_code,
-    format_code_block,
-)
+from foretell.report.markdown.escape import escape_inline, format_code, format_code_block
 from foretell.report.markdown.findings import (
     format_about,
     format_finding_lines,

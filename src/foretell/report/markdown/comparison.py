@@ -3,19 +3,12 @@
 from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.markdown.body import make_collapsible
-from foretell.report.markdown.budget import (
-    join_paragraphs,
-)
+from foretell.report.markdown.budget import join_paragraphs
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.findings import format_finding_lines
-from foretell.report.markdown.table import (
-    format_change_table,
-    format_highlights,
-)
-from foretell.report.markdown.truncation import (
-    append_diffs_within_limit,
-)
+from foretell.report.markdown.table import format_change_table, format_highlights
+from foretell.report.markdown.truncation import append_diffs_within_limit
 
 MAX_NOTES = 20
 """The maximum number of notes, which leaves room for the diffs."""

@@ -13,10 +13,7 @@ from itertools import groupby
 
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines
-from foretell.report.markdown.escape import (
-    format_code_block,
-    to_single_line,
-)
+from foretell.report.markdown.escape import format_code_block, to_single_line
 from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.wording import abbreviate_hashes
 
