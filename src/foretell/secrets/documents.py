@@ -97,14 +97,20 @@ def _parse_url(text: str) -> dict[str, Any] | None:
     # A user without a password may be a token, as in `https://TOKEN@host`.
     credentials = {"password": password, "user": user} if password else {"password": user}
     path_key = "database" if _DATABASE_SCHEME.match(url.scheme) else "path"
-    return {
-        **{key: unquote(value) for key, value in credentials.items() if value},
-        **dict(parse_qsl(url.query)),
-        "host": host,
-        path_key: url.path.split("/"),
-        "query": None if "=" in url.query else url.query,  # `parse_qsl` drops a bare `?TOKEN`
-        "fragment": url.fragment,
-    }
+    parts: list[tuple[str, Any]] = [
+        *((key, unquote(value)) for key, value in credentials.items() if value),
+        *parse_qsl(url.query),
+        ("host", host),
+        (path_key, url.path.split("/")),
+        ("query", None if "=" in url.query else url.query),  # `parse_qsl` drops a bare `?TOKEN`
+        ("fragment", url.fragment),
+    ]
+
+    # A parameter can repeat, or be named like another part. Any of the values may be the secret.
+    values_by_key: dict[str, list[Any]] = {}
+    for key, value in parts:
+        values_by_key.setdefault(key, []).append(value)
+    return {key: values[0] if len(values) == 1 else values for key, values in values_by_key.items()}
 
 
 def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:

@@ -505,6 +505,19 @@ def test_masks_copies_of_a_token_outside_of_any_field(marked: str, copy: str) ->
     assert all(TOKEN not in text for text in render_copy(marked, copy))
 
 
+@pytest.mark.parametrize(
+    "url",
+    [
+        f"https://db.test/a?path={TOKEN}",
+        f"https://db.test/a?query={TOKEN}",
+        f"https://db.test/a?token={TOKEN}&token=other",
+        f"https://app:{TOKEN}@db.test/a?password=other",
+    ],
+)
+def test_masks_copies_of_url_parts_that_share_a_name(url: str) -> None:
+    assert all(TOKEN not in text for text in render_copy(url, TOKEN))
+
+
 def test_the_id_of_a_random_string_is_not_a_name() -> None:
     generator = deletion("random_string.a", {"id": "xkqzvwpt", "result": "xkqzvwpt"})
     assert "xkqzvwpt" not in render_plan(generator, creation("x.a", {"password": "xkqzvwpt"}))
