@@ -127,7 +127,13 @@ _COMMANDS: Final = {
     ),
     # `ConvertTo-SecureString abc`, but not `ConvertFrom-SecureString abc`.
     "PowerShell": _command(
-        "securestring", rf"(?i:convertto-securestring(?: -string)?)[ \t]+({_SHELL_WORD})"
+        "securestring",
+        r"(?i:convertto-securestring(?:[ \t]+-(?:string|asplaintext|force)){0,3})"
+        rf"[ \t]+(?!-)({_SHELL_WORD})",
+    ),
+    # `'abc' | ConvertTo-SecureString`, but not `'abc' | Write-Host`.
+    "PowerShell pipe": _command(
+        "securestring", rf"({_QUOTED})[ \t]*\|[ \t]*(?i:convertto-securestring)"
     ),
     # `IDENTIFIED BY 'abc'`, but not `identified by name`.
     "MySQL user": _command(

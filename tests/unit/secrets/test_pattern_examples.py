@@ -166,7 +166,17 @@ COMMANDS = {
         ["echo «abc» | docker login --password-stdin", "echo -n «abc» | sudo -S id"],
         ["echo abc | wc"],
     ),
-    "PowerShell": search(["ConvertTo-SecureString «abc»"], ["ConvertFrom-SecureString abc"]),
+    "PowerShell": search(
+        [
+            "ConvertTo-SecureString «abc»",
+            "ConvertTo-SecureString -String «abc» -AsPlainText",
+            "ConvertTo-SecureString -AsPlainText -Force «'abc'»",
+        ],
+        ["ConvertFrom-SecureString abc", "$text | ConvertTo-SecureString -AsPlainText -Force"],
+    ),
+    "PowerShell pipe": search(
+        ["«'abc'» | ConvertTo-SecureString -AsPlainText"], ["'abc' | Write-Host"]
+    ),
     "MySQL user": search(["IDENTIFIED BY «'abc'»;"], ["identified by name"]),
     "PostgreSQL user": search(
         ["CREATE USER app PASSWORD «'abc'»;"], ["the password 'abc' is short"]
