@@ -380,10 +380,8 @@ class ConfiguredSides(Generic[C]):
     @cached_property
     def outside_git(self) -> tuple[str, ...] | None:
         """The inputs that come from a server's inventory or a request, or None if unknown."""
-        if (
-            self.context.mode is ComparisonMode.REVISIONS
-        ):  # the inventory is a file of the repository
-            return ()
+        if self.context.mode is ComparisonMode.REVISIONS:
+            return ()  # the inventory is a file of the repository
         if self.current is None:  # the values of a live release may take its place
             return None
         configs = [side.config.model_dump() for side in self.existing]

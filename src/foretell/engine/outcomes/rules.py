@@ -176,11 +176,8 @@ async def apply_policies(
         if invocation.skipped_as:
             rules = [next(all_rules) for _ in invocation.skipped_as]
             return replace(invocation, verdicts=_make_skipped_verdicts(rules))
-        if (
-            mandatory
-            and (context := invocation.context)
-            and context.mode is ComparisonMode.REVISIONS
-        ):
+        context = invocation.context
+        if mandatory and context and context.mode is ComparisonMode.REVISIONS:
             context = replace(
                 context, needs_all_objects=needs_all_objects, has_mandatory_rules=True
             )
