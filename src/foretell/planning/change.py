@@ -22,7 +22,7 @@ class PlannedChange:
     """The deployments to plan for a change, and the settings and policies that apply to it.
 
     `local.py` and `pull_request.py` build it. Settings come from the base revision, so that a
-    change can't exclude or ignore itself.
+    change can't exclude or ignore itself. Only a local plan uses a new or uncommitted inventory's.
 
     Attributes:
         changes: The directories of both checkouts, and the files that differ between them.
@@ -35,7 +35,8 @@ class PlannedChange:
         inventory_changes: A line for each change that a pull request makes to the inventory.
         warnings: Warnings about a pull request's inventory, for the log.
         is_discovered: Whether discovery guessed the targets, because no inventory lists them.
-            Otherwise, the remaining attributes are empty. Their keys are resource identifiers.
+            Only then are `assumptions`, `proposals` and `guessed_defaults` filled. Their keys are
+            resource identifiers.
         ambiguities: The uncertain guesses that concern a changed file.
         assumptions: The assumption for each target whose deployer or values weren't found.
         proposals: For each target, the `discovery.apps` entry that would confirm it.

@@ -1,7 +1,8 @@
 """Make four attempts to render the changed files that the regular targets don't show (ADR 41).
 
 A *deployer* is the Flux or Argo CD object that deploys a directory or a chart. Each attempt assumes
-more about the deployers than the one before, and gets only the files that are still left:
+more about the deployers than the one before. The first three get the files that are still
+unrendered, and the last gets those that seem to have no effect:
 
     The deployer of apps/web...     The attempt...
     1. tracks the tag v1.2          assumes that it deploys this revision

@@ -180,7 +180,7 @@ def _make_plan_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> P
 
 def _add_commit_fields(document: PlanDocument, commit: CommitReport, headline: str) -> PlanDocument:
     """Add the fields that describe the whole commit, such as its changed files and its risk."""
-    # `planning/assumptions.py` can remove a target after it was recorded as a file's reader. Omit
+    # `planning/fallback/` can remove a target after it was recorded as a file's reader. Omit
     # such ids, and the files that only removed targets read.
     target_ids = {target.id for target in document.targets}
     files = []
