@@ -17,6 +17,8 @@ from foretell.secrets.search import PatternSet, Span
 
 _QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
 _SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
+_POWERSHELL_STRING: Final = rf"(?:{_QUOTED}){{1,9}}"  # a doubled quote is an escape
+_POWERSHELL_SWITCH: Final = r"-(?:asplaintext|force)\b(?::\$true)?"
 _OTHER_ARGUMENTS: Final = r"[^\n|;]{0,300}?"
 _NAME: Final = r"(?P<name>[A-Za-z_][\w.-]*+)"
 
@@ -128,12 +130,15 @@ _COMMANDS: Final = {
     # `ConvertTo-SecureString abc`, but not `ConvertFrom-SecureString abc`.
     "PowerShell": _command(
         "securestring",
-        r"(?i:convertto-securestring(?:[ \t]+-(?:string|asplaintext|force)){0,3})"
-        rf"[ \t]+(?!-)({_SHELL_WORD})",
+        rf"(?i)convertto-securestring(?:[ \t]+{_POWERSHELL_SWITCH}){{0,2}}"
+        rf"[ \t]+(?:-string[: \t]+)?(?!{_POWERSHELL_SWITCH}|[#)])"
+        rf"({_POWERSHELL_STRING}|{_SHELL_WORD})",
     ),
-    # `'abc' | ConvertTo-SecureString`, but not `'abc' | Write-Host`.
+    # `'abc' | ConvertTo-SecureString`, but not `Get-Content 'file' | ConvertTo-SecureString`.
     "PowerShell pipe": _command(
-        "securestring", rf"({_QUOTED})[ \t]*\|[ \t]*(?i:convertto-securestring)"
+        "securestring",
+        rf"(?i)(?<!get-content )(?<!-path )({_POWERSHELL_STRING})"
+        r"[ \t]*\|[ \t]*convertto-securestring",
     ),
     # `IDENTIFIED BY 'abc'`, but not `identified by name`.
     "MySQL user": _command(

@@ -169,13 +169,20 @@ COMMANDS = {
     "PowerShell": search(
         [
             "ConvertTo-SecureString «abc»",
+            "ConvertTo-SecureString -String:«abc» -AsPlainText",
+            "ConvertTo-SecureString -String «-9abc»",
+            "ConvertTo-SecureString -AsPlainText:$true «'a''bc'»",
             "ConvertTo-SecureString -String «abc» -AsPlainText",
             "ConvertTo-SecureString -AsPlainText -Force «'abc'»",
         ],
-        ["ConvertFrom-SecureString abc", "$text | ConvertTo-SecureString -AsPlainText -Force"],
+        [
+            "ConvertFrom-SecureString abc",
+            "$text | ConvertTo-SecureString -AsPlainText -Force # note",
+        ],
     ),
     "PowerShell pipe": search(
-        ["«'abc'» | ConvertTo-SecureString -AsPlainText"], ["'abc' | Write-Host"]
+        ["«'a''bc'» | ConvertTo-SecureString -AsPlainText"],
+        ["'abc' | Write-Host", "Get-Content 'db.txt' | ConvertTo-SecureString"],
     ),
     "MySQL user": search(["IDENTIFIED BY «'abc'»;"], ["identified by name"]),
     "PostgreSQL user": search(
