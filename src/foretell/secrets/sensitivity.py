@@ -112,8 +112,11 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
             }
         case list(), list():
             return [merge_flags(*items) for items in zip_longest(first, second)]
-        case (list(items), {"*": wildcard}) | ({"*": wildcard}, list(items)):
-            return [merge_flags(item, wildcard) for item in items]
+        case (list(items), {"*": _} as by_index) | ({"*": _} as by_index, list(items)):
+            return [
+                merge_flags(item, get_child_flags(by_index, index))
+                for index, item in enumerate(items)
+            ]
         case _:
             return True  # one is True, or their shapes conflict: mask the whole value
 
@@ -121,7 +124,8 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
 def get_child_flags(flags: SensitiveFlags, step: str | int) -> SensitiveFlags:
     """Return the flags of one field or list item."""
     if isinstance(flags, dict):
-        return merge_flags(flags.get(step), flags.get(WILDCARD))
+        # A configured path such as `env[0]` has its index as a string key.
+        return merge_flags(flags.get(str(step)), flags.get(WILDCARD))
     if isinstance(flags, list):
         return flags[step] if isinstance(step, int) and step < len(flags) else None
     return flags
@@ -246,7 +250,8 @@ def read_schema_flags(block: Mapping[str, Any]) -> SensitiveFlags:
 
 def _apply_nesting_mode(schema: Mapping[str, Any], flags: SensitiveFlags) -> SensitiveFlags:
     """Apply `flags` to every element, unless the Terraform schema describes a single block."""
-    return {WILDCARD: flags} if flags and schema.get("nesting_mode") != "single" else flags
+    is_repeated = schema.get("nesting_mode") not in ("single", "group")
+    return {WILDCARD: flags} if flags and is_repeated else flags
 
 
 def _list_schemas(block: Mapping[str, Any], key: str) -> Iterable[tuple[str, Mapping[str, Any]]]:
@@ -263,5 +268,5 @@ def parse_path_rule(path: str) -> tuple[str, SensitiveFlags]:
     resource_type, *steps = path.replace("[", ".").replace("]", "").split(".")
     flags: SensitiveFlags = True
     for step in reversed(steps):
-        flags = {step: flags}
+        flags = {step.strip('"'): flags}
     return resource_type, flags

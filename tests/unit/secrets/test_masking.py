@@ -403,6 +403,15 @@ def test_marks_of_a_schema_apply_to_nested_blocks() -> None:
     }
 
 
+@pytest.mark.parametrize("mode", ["single", "group"])
+def test_marks_of_a_schema_apply_to_a_block_that_is_not_repeated(mode: str) -> None:
+    nested = {"nesting_mode": mode, "block": {"attributes": {"code": {"sensitive": True}}}}
+    flags = read_schema_flags({"block_types": {"door": nested}})
+
+    masked = Secrets().mask_value({"door": {"code": "v", "color": "red"}}, flags)
+    assert masked == {"door": {"code": "(sensitive value)", "color": "red"}}
+
+
 def test_path_rules_apply_to_lists() -> None:
     kind, mark = parse_path_rule("run.env[*].value")
     assert kind == "run"

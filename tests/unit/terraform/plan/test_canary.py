@@ -289,6 +289,18 @@ def test_masks_secrets_marked_anywhere_in_the_json(plan_document: dict[str, Any]
     assert SECRET not in render_all_outputs(parse(json.dumps(plan_document)))
 
 
+@pytest.mark.parametrize("marks", [{}, {"q": [{"other": True}, {}]}])
+@pytest.mark.parametrize(
+    "paths", [("x.q[1].v",), ("x.q.1.v",), ('x.q[*]["v"]',), ("x.q[1].v", "x.q[*].w")]
+)
+def test_a_path_rule_can_have_an_index_or_a_quoted_key(paths: tuple[str, ...], marks: Any) -> None:
+    values = {"q": [{"v": "first", "other": "a"}, {"v": "canary"}]}
+    entry = change("x.a", "create", None, values, after_sensitive=marks)
+
+    redacted = redact(parse(json.dumps(document(entry))), MaskingRules(paths=paths))
+    assert "canary" not in json.dumps(redacted.changes[0].after)
+
+
 def test_masks_by_schema_and_path_rule() -> None:
     entry = change(
         "x.a", "update", {"pin": 4711, "q": [{"v": "abc"}]}, {"pin": 4712, "q": [{"v": "x"}]}
