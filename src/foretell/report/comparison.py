@@ -88,9 +88,8 @@ class TargetReport:
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
         counts = asdict(self.summary.resource_changes)
-        del counts[
-            "unapplied"
-        ]  # only applies to plans, where Flux or Argo CD can withhold a change
+        # This only applies to plans, where Flux or Argo CD can withhold a change.
+        del counts["unapplied"]
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,

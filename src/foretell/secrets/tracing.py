@@ -105,8 +105,8 @@ class RenderInputs:
         return all(map(_CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
 
     def _list_candidates(self) -> set[str]:
-        # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
         """Return the inputs, and parts of inputs, that could be credentials."""
+        # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
         unusual_keys = [key for key in self._keys if not may_be_object_name(key)]
         values = [value for value in self._keys_by_value if not self._is_connection_name(value)]
 

@@ -66,7 +66,7 @@ def format_comment(
         limit=limit - len(approvals),
         footer=footer or _format_show_command(report),
     )
-    return body + approvals
+    return body + approvals  # last, so that no untrusted text can follow the hashes
 
 
 def _format_above_table(report: PlanReport) -> Iterator[str]:

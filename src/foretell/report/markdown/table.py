@@ -1,6 +1,6 @@
 """Format Markdown tables and lists, with as many rows as fit in a `budget` of characters.
 
-The columns are defined in `sections/rows.py`, which the terminal and HTML use too. A row is a
+The columns are defined in `sections/`, which the terminal and HTML use too. A row is a
 changed object, a *target* (a cluster or Terraform stack), or a *change group* (the targets that
 get identical changes).
 """

@@ -3,7 +3,7 @@
 A chart upgrade repeats its version in many places. The report shortens two of them:
 
 - Objects in which only labels such as `helm.sh/chart` change are counted, and get no diff.
-- The diff of a *deployer* (a HelmRelease, Application or Kustomization) is collapsed if it only
+- The diff of a *deployer* (such as a HelmRelease or an Application) is collapsed if it only
   sets a version, and the objects that it deploys show the effect.
 """
 

@@ -27,7 +27,7 @@ from foretell.text.wording import format_count
 _MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
 _MAX_MESSAGE_LENGTH = 100
-"""The maximum length of a message in a row. The alerts above the table show it in full."""
+"""The maximum length of a message in a row. The alerts above the table show more of it."""
 
 # One row for each target
 

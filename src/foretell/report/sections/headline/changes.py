@@ -8,7 +8,7 @@
     orders: replicas 2 → 3 on prod
     orders and menu change on prod
 
-Each function returns None if its form doesn't fit. A *target* (`TargetRollup`) is one planned
+A result of None means that the form doesn't fit. A *target* (`TargetRollup`) is one planned
 cluster, application or Terraform stack.
 """
 
