@@ -117,7 +117,7 @@ def test_an_invalid_option_is_explained_in_plain_words(
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
     steps = (
-        "planning.assumptions",
+        "planning.fallback.renderer",
         "planning.pull_request",
         "kubernetes.gitops.agent",
         "kubernetes.helm.pull.credentials",
