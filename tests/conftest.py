@@ -19,6 +19,7 @@ from psycopg_pool import ConnectionPool
 
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate
+from foretell.system import tool_log
 from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import OPA
@@ -107,10 +108,12 @@ def _execute(url: str, *statements: str) -> None:
 
 @pytest.fixture(autouse=True)
 def _restore_logging() -> Iterator[None]:
-    """Undo the log format of a command that a test has run in this process."""
+    """Undo the log format and level of a command that a test has run in this process."""
     config = structlog.get_config()
+    tool_log_level = tool_log.LOGGER.level
     yield
     structlog.configure(**config)
+    tool_log.LOGGER.setLevel(tool_log_level)
 
 
 @pytest.fixture
