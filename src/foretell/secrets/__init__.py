@@ -7,7 +7,7 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
   in Helm values          `tracing`, or `inputs` if the render failed
-Finding their copies      `collector` lists the secrets, `documents` parses them, `search` searches
+Finding their copies      `collector` fills a `secret_set`, `documents` parses, `search` searches
 Keeping values readable   `readable`, `identifiers`, `references`, `privileges`, `randomness`
 Marking changed secrets   `change_notes`
 

@@ -105,8 +105,7 @@ class Secrets:
 
     def list_values(self) -> frozenset[str]:
         """Return the values that are masked everywhere."""
-        self._collector.trace_inputs()
-        return frozenset(self._collector.secrets)
+        return self._collector.list_secrets()
 
     def mask_value(self, value: Any, flags: SensitiveFlags = None) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
@@ -154,7 +153,7 @@ class Secrets:
                 keys = _number_duplicates([self.mask_copies(key) for key in value])
                 return dict(zip(keys, map(self.mask_copies, value.values()), strict=True))
             case _:
-                return MASK if str(value) in self._collector.secrets else value
+                return MASK if str(value) in self._get_masker().secrets else value
 
     def mask_title(self, text: str) -> str:
         """Mask the secrets in an object's title or a warning, except those that look like names."""
@@ -166,7 +165,6 @@ class Secrets:
 
     def _get_masker(self) -> "_Masker":
         if self._masker is None:
-            self._collector.trace_inputs()
             self._masker = _Masker(self._collector, self._patterns)
         return self._masker
 
@@ -176,10 +174,11 @@ class _Masker(Walker):
 
     def __init__(self, collector: Collector, patterns: Sequence[re.Pattern[str]]) -> None:
         super().__init__(collector.names)
-        self._collector = collector
+        self.secrets = collector.list_secrets()
+        self._object_names = collector.object_names
         self._scan = collector.scan
         self._patterns = patterns
-        self._index = SecretIndex(collector.secrets)
+        self._index = SecretIndex(self.secrets)
         self._string_cache: dict[str, str] = {}
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
 
@@ -209,7 +208,7 @@ class _Masker(Walker):
 
     def _is_secret_number(self, number: Any) -> bool:
         """Return whether a secret is this number, also as Helm prints it: `1.234567e+06`."""
-        if type(number) is int and str(number) in self._collector.secrets:
+        if type(number) is int and str(number) in self.secrets:
             return True
         is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < _MAX_FLOAT
         return is_large and abs(float(number)) in self._secret_numbers
@@ -217,8 +216,9 @@ class _Masker(Walker):
     @cached_property
     def _secret_numbers(self) -> set[float]:
         """The large numbers in the secrets. Helm rounds each number of its values to a float."""
-        secrets = self._collector.secrets
-        return {abs(float(text)) for secret in secrets for text in _LARGE_NUMBER.findall(secret)}
+        return {
+            abs(float(text)) for secret in self.secrets for text in _LARGE_NUMBER.findall(secret)
+        }
 
     def visit_address(self, address: str) -> str:
         """Mask a Terraform address.
@@ -253,7 +253,7 @@ class _Masker(Walker):
         is_real_key = is_field_name(key) and (
             key == "value" or has_secret_word(key) or is_non_secret_key(key)
         )
-        if f"{{{key}}}" in self._collector.secrets or (name_looks_secret and not is_real_key):
+        if f"{{{key}}}" in self.secrets or (name_looks_secret and not is_real_key):
             return MASKED_VALUE
         return super().visit_key_without_value(fields, parent_key, name_looks_secret)
 
@@ -341,9 +341,9 @@ class _Masker(Walker):
         For example, `shop-db-backup` stays readable if `shop-db` is a secret. The whole name must
         not be a secret, and each secret in it must look like part of a name.
         """
-        if not text.islower() or text not in self._collector.object_names:
+        if not text.islower() or text not in self._object_names:
             return False
-        is_secret = text in self._collector.secrets or self._has_recognizable_secret(text)
+        is_secret = text in self.secrets or self._has_recognizable_secret(text)
         return may_be_object_name(text) and not is_secret and self.mask_title(text) == text
 
     def _has_recognizable_secret(self, text: str) -> bool:

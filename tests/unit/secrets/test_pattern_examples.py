@@ -359,13 +359,13 @@ GITLEAKS_TOKENS = {
 
 EXAMPLES = {
     "collector._USER_AND_PASSWORD": fullmatch(["me:«Canary1»"], ["https://host", "note: text"]),
-    "collector._PREFIXED_SECRET": search(
+    "secret_set._PREFIXED_SECRET": search(
         ["Bearer «abc»", "NAME=«abc»", "db:5432:shop:me:«abc»"], ["https://host", "name=abc"]
     ),
-    "collector._PREFIX_SEPARATOR": search(["Bearer« »abc", "me«:»abc"], ["plum7-harbor"]),
-    "collector._TRAILING_COMMENT": search(["abc« ; »rotated", "abc« # »old"], ["abc #10"]),
+    "secret_set._PREFIX_SEPARATOR": search(["Bearer« »abc", "me«:»abc"], ["plum7-harbor"]),
+    "secret_set._TRAILING_COMMENT": search(["abc« ; »rotated", "abc« # »old"], ["abc #10"]),
     "collector._SUBDOMAIN": match(["https://«abc».hooks.test"], ["https://localhost"]),
-    "collector._URL_AUTHORITY": search(["http«://me:pw@db:80»/path"], ["db:80/path"]),
+    "secret_set._URL_AUTHORITY": search(["http«://me:pw@db:80»/path"], ["db:80/path"]),
     **table("credentials._EXTRA_FORMATS", EXTRA_TOKENS),
     "credentials._URL_USER": search(
         ["postgres://«u:s3»@h/db", "https://«abc»@host"], ["https://host/a@b"]
