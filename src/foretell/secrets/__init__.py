@@ -3,7 +3,7 @@
 Start reading at `masking.py`. docs/reference/secrets.md describes the behavior for users.
 
 Finding secrets           `walker` in a document, `scanner` inside a string
-  marked as sensitive     `sensitivity`
+  marked as sensitive     `sensitivity`, `secret_manifests`
   by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
   in Helm values          `tracing`, or `inputs` if the render failed

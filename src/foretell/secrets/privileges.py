@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import FieldPath
 
 _PRIVILEGE_KEYS: Final = frozenset(

@@ -7,93 +7,38 @@ Flags are nested like the value, in the format of `before_sensitive` in a Terraf
     {"auth": True}          flags for each field
     [None, True]            flags for each list item
     {"*": {"pin": True}}    the same flags for every field or item
-
-In place of True, a leaf can be `INSIDE_SECRET`, `ADDRESS`, `PUBLIC` or `CACHEABLE`. `Walker`
-compares these markers by identity, so always use the constants.
+    {"type": Marker.PUBLIC} special treatment; see `Marker`
 
 Flags come from Terraform plans, provider schemas (`read_schema_flags`), configured paths
-(`parse_path_rule`) and Kubernetes Secrets (`make_manifest_flags`).
+(`parse_path_rule`) and Kubernetes Secrets (`secret_manifests.py`).
 """
 
 from collections.abc import Iterable, Mapping
+from enum import Enum, auto
 from itertools import zip_longest
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
-from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.diff.align import align
-from foretell.text.nested import get_field
 
-SensitiveFlags = Any
+
+class Marker(Enum):
+    """A flag for a value that is neither sensitive as a whole nor ordinary."""
+
+    INSIDE_SECRET = auto()
+    """All scalars below it are fields of a secret. Their keys stay readable."""
+    ADDRESS = auto()
+    """The address of a Terraform resource. Its type and names stay readable."""
+    PUBLIC = auto()
+    """A value that is never secret, such as the type of a resource."""
+    CACHEABLE = auto()
+    """A tree that many resources share, such as `after_unknown`. It's masked only once."""
+
+
+SensitiveFlags: TypeAlias = (
+    "bool | Marker | dict[str, SensitiveFlags] | list[SensitiveFlags] | None"
+)
 
 WILDCARD: Final = "*"
-INSIDE_SECRET: Final = "inside secret"
-"""Marks all scalars below it as the fields of a secret. Their keys stay readable."""
-ADDRESS: Final = "address"
-"""The address of a Terraform resource. Its type and names stay readable."""
-PUBLIC: Final = "public"
-"""Marks a value that is never secret, such as the type of a resource."""
-CACHEABLE: Final = "cacheable"
-"""Marks a tree that many resources share, such as `after_unknown`, so that it's masked once."""
-
-_READABLE_SECRET_FIELDS: Final = frozenset({"apiVersion", "kind", "type", "immutable"})
-_METADATA_FIELDS: Final = """
-    name namespace generateName labels annotations finalizers ownerReferences managedFields uid
-    resourceVersion generation selfLink creationTimestamp deletionTimestamp
-    deletionGracePeriodSeconds
-"""
-
-
-def is_secret_manifest(value: Any) -> bool:
-    """Return whether this is a Kubernetes Secret in any API group, and not a reference to one."""
-    return (
-        isinstance(value, Mapping)
-        and _get_kind(value) == "secret"
-        and any(key.lower() in ("metadata", "data", "stringdata") for key in value)
-    )
-
-
-def make_manifest_flags(manifest: Mapping[str, Any]) -> SensitiveFlags:
-    """Return which fields of a Secret or SecretList are sensitive, or None for other objects."""
-    if _get_kind(manifest) == "secretlist":
-        return {"items": _make_secret_flags(manifest.get("items"))}
-    return _make_secret_flags(manifest) if is_secret_manifest(manifest) else None
-
-
-def _make_secret_flags(secret: Any) -> SensitiveFlags:
-    """Return flags for a Secret's data and for its unknown fields, which may be misplaced data."""
-    if isinstance(secret, list):
-        return [_make_secret_flags(element) for element in secret]
-    if not isinstance(secret, Mapping):
-        return INSIDE_SECRET
-
-    flags: SensitiveFlags = dict.fromkeys(secret.keys() - _READABLE_SECRET_FIELDS, INSIDE_SECRET)
-    for key in ("data", "stringData"):
-        if isinstance(secret.get(key), dict):
-            flags[key] = _make_data_flags(secret, secret[key])
-    if isinstance(secret.get("metadata"), dict):
-        flags["metadata"] = _make_metadata_flags(secret["metadata"])
-    return flags
-
-
-def _make_data_flags(secret: Mapping[str, Any], entries: dict[str, Any]) -> SensitiveFlags:
-    """Mark each entry separately, so that the keys stay readable."""
-    flags: SensitiveFlags = dict.fromkeys(entries, True)
-    if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
-        # Argo CD copies a cluster's name and project into Applications. With this weaker marker,
-        # the copies stay readable.
-        flags |= dict.fromkeys(entries.keys() & {"name", "project"}, INSIDE_SECRET)
-    return flags
-
-
-def _make_metadata_flags(metadata: dict[str, Any]) -> SensitiveFlags:
-    unknown = metadata.keys() - _METADATA_FIELDS.split()
-    malformed = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
-    return dict.fromkeys(unknown | malformed, INSIDE_SECRET)
-
-
-def _get_kind(manifest: Mapping[str, Any]) -> str:
-    kind = manifest.get("kind")
-    return kind.strip().lower() if isinstance(kind, str) else ""
 
 
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
@@ -112,11 +57,13 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
             }
         case list(), list():
             return [merge_flags(*items) for items in zip_longest(first, second)]
-        case (list(items), {"*": _} as by_index) | ({"*": _} as by_index, list(items)):
+        case list(), {"*": _}:
             return [
-                merge_flags(item, get_child_flags(by_index, index))
-                for index, item in enumerate(items)
+                merge_flags(item, get_child_flags(second, index))
+                for index, item in enumerate(first)
             ]
+        case {"*": _}, list():
+            return merge_flags(second, first)
         case _:
             return True  # one is True, or their shapes conflict: mask the whole value
 
@@ -146,7 +93,10 @@ def merge_flags_across_sides(
     """Return (old flags, new flags), in which a part is marked if either input marks it.
 
     If a value stops being sensitive, Terraform marks only the old value, so the new one would
-    reveal it. The two results can differ, because list items may have moved.
+    reveal it. The two results can differ, because list items may have moved:
+
+    >>> merge_flags_across_sides(["key"], ["added", "key"], [True], None)
+    ([True], [None, True])
     """
     if True in (old_flags, new_flags):
         return True, True
@@ -155,23 +105,25 @@ def merge_flags_across_sides(
 
     match old, new:
         case dict(), dict():
-            keys = old.keys() | new
-            old_flags = {key: get_child_flags(old_flags, key) for key in keys}
-            new_flags = {key: get_child_flags(new_flags, key) for key in keys}
-            for key in keys:
-                old_flags[key], new_flags[key] = merge_flags_across_sides(
-                    old.get(key), new.get(key), old_flags[key], new_flags[key]
+            old_fields = {}
+            new_fields = {}
+            for key in old.keys() | new.keys():
+                old_fields[key], new_fields[key] = merge_flags_across_sides(
+                    old.get(key),
+                    new.get(key),
+                    get_child_flags(old_flags, key),
+                    get_child_flags(new_flags, key),
                 )
-            return old_flags, new_flags
+            return old_fields, new_fields
         case list(), list():
-            old_flags = [get_child_flags(old_flags, index) for index in range(len(old))]
-            new_flags = [get_child_flags(new_flags, index) for index in range(len(new))]
+            old_items = [get_child_flags(old_flags, index) for index in range(len(old))]
+            new_items = [get_child_flags(new_flags, index) for index in range(len(new))]
             for old_index, new_index in align(old, new):
                 if old_index is not None and new_index is not None:
-                    old_flags[old_index], new_flags[new_index] = merge_flags_across_sides(
-                        old[old_index], new[new_index], old_flags[old_index], new_flags[new_index]
+                    old_items[old_index], new_items[new_index] = merge_flags_across_sides(
+                        old[old_index], new[new_index], old_items[old_index], new_items[new_index]
                     )
-            return old_flags, new_flags
+            return old_items, new_items
         case _:
             return merge_flags(old_flags, new_flags), merge_flags(old_flags, new_flags)
 
@@ -221,7 +173,7 @@ def normalize_flags(flags: Any) -> SensitiveFlags:
         case True:
             return True
         case dict():
-            fields = {}
+            fields: dict[str, SensitiveFlags] = {}
             for key, child in flags.items():
                 if normalized := normalize_flags(child):
                     fields[key] = normalized

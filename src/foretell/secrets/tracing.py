@@ -21,7 +21,7 @@ from foretell.secrets.names import SecretNames
 from foretell.secrets.randomness import find_tokens, is_random
 from foretell.secrets.readable import is_common_value, is_name, may_be_object_name
 from foretell.secrets.search import find_substrings, list_encoded_forms
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 
 _MIN_CREDENTIAL_LENGTH: Final = 8

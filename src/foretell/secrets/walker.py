@@ -20,15 +20,12 @@ from typing import Any, Final
 from foretell.secrets.names import SecretNames
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.secret_fields import SecretFieldFinder
+from foretell.secrets.secret_manifests import make_manifest_flags
 from foretell.secrets.sensitivity import (
-    ADDRESS,
-    CACHEABLE,
-    INSIDE_SECRET,
-    PUBLIC,
+    Marker,
     SensitiveFlags,
     get_child_flags,
     get_field_flags,
-    make_manifest_flags,
     merge_flags,
 )
 from foretell.text.exact_json import format_json_literal
@@ -106,11 +103,11 @@ class Walker(ABC):
         """
         if flags is True:
             return self.visit_sensitive(value, key)
-        if value is None or flags is PUBLIC:
+        if value is None or flags is Marker.PUBLIC:
             return value
 
         if type(value) is dict:
-            if flags is CACHEABLE:
+            if flags is Marker.CACHEABLE:
                 return self._walk_cached(value)
             if len(value) == 1 and not flags and None in value.values():
                 return self.visit_key_without_value(value, key, name_looks_secret)
@@ -122,13 +119,17 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> Any:
-        if flags is INSIDE_SECRET and (name_looks_secret or not self.is_public_setting(value, key)):
+        if flags is Marker.INSIDE_SECRET and (
+            name_looks_secret or not self.is_public_setting(value, key)
+        ):
             return self.visit_field_of_secret(value, key)
         if name_looks_secret and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
-        return self.visit_address(value) if flags is ADDRESS else self.visit_string(value, key)
+        return (
+            self.visit_address(value) if flags is Marker.ADDRESS else self.visit_string(value, key)
+        )
 
     def _walk_object(
         self,

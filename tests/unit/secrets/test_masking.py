@@ -14,6 +14,7 @@ from foretell.secrets.names import DEFAULT_NAMES
 from foretell.secrets.readable import is_common_value
 from foretell.secrets.search import merge_spans
 from foretell.secrets.sensitivity import (
+    SensitiveFlags,
     merge_flags,
     merge_flags_across_sides,
     parse_path_rule,
@@ -711,7 +712,8 @@ def test_a_setting_in_a_comment_stays_readable(text: str) -> None:
 
 
 def test_a_wildcard_applies_to_each_item_of_a_list() -> None:
-    items, wildcard = [{"a": True}, None], {"*": {"b": True}}
+    items: SensitiveFlags = [{"a": True}, None]
+    wildcard: SensitiveFlags = {"*": {"b": True}}
     expected = [{"a": True, "b": True}, {"b": True}]
 
     assert merge_flags(items, wildcard) == expected

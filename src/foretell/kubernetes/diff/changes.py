@@ -30,7 +30,7 @@ from foretell.model.result import (
     ResourceChange,
 )
 from foretell.secrets.change_notes import annotate_changes
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding

@@ -26,7 +26,7 @@ from foretell.model.result import (
 )
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.wording import pluralize
 

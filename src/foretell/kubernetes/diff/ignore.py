@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.options import IgnoreRule
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import (
     MISSING,
     FieldPath,

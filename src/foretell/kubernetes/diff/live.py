@@ -11,7 +11,7 @@ from typing import Any
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.normalize import remove_empty_metadata
 from foretell.kubernetes.diff.secret_values import normalize_secret
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import get_map, get_maps
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

@@ -10,7 +10,7 @@ from typing import Any
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
 from foretell.kubernetes.diff.secret_values import normalize_secret
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 
 _TRACKING_ID = "argocd.argoproj.io/tracking-id"
 _TRACKING_ID_FORMAT = re.compile(r"[^:]+:[^:/]*/[^:/]+:[^:/]*/.*")

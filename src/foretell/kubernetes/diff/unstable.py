@@ -12,7 +12,7 @@ from foretell.kubernetes.diff.identity import GroupKind, Identity
 from foretell.kubernetes.diff.naming import RANDOM, has_random_name
 from foretell.secrets.masking import Secrets
 from foretell.secrets.privileges import find_privileges
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import (
     MISSING,
     FieldPath,

@@ -56,7 +56,7 @@ from foretell.model.rollup import aggregate_has_changes
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
-from foretell.secrets.sensitivity import is_secret_manifest
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.reads import Changes
 
 _NOTHING_UNRENDERED = KindResult(UNRENDERED, "", "", has_changes=None)

@@ -10,9 +10,7 @@ from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.secrets.sensitivity import (
-    ADDRESS,
-    CACHEABLE,
-    PUBLIC,
+    Marker,
     SensitiveFlags,
     get_child_flags,
     merge_flags,
@@ -37,17 +35,17 @@ _CHANGE_SECTIONS: Final = (
     "deferred_changes",
     "output_changes",
 )
-_SENSITIVE_CHANGE: Final = {"before": True, "after": True}
+_SENSITIVE_CHANGE: Final[SensitiveFlags] = {"before": True, "after": True}
 _PUBLIC_FIELDS: Final = {
-    **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), PUBLIC),
-    **dict.fromkeys(("address", "module_address", "previous_address"), ADDRESS),
+    **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), Marker.PUBLIC),
+    **dict.fromkeys(("address", "module_address", "previous_address"), Marker.ADDRESS),
 }
 """Flags for the fields that identify a change.
 
 Of these, only an address can contain a secret: in its `for_each` key.
 """
 _CACHEABLE_FIELDS: Final = dict.fromkeys(
-    ("after_unknown", "before_sensitive", "after_sensitive"), CACHEABLE
+    ("after_unknown", "before_sensitive", "after_sensitive"), Marker.CACHEABLE
 )
 _SCHEMA_KEY_BY_MODE: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
@@ -59,7 +57,7 @@ _SECRET_RESOURCE_TYPE: Final = re.compile(
 
 Terraform's own marks aren't enough, because plans of format 0.1 mark nothing as sensitive.
 """
-_SECRET_ATTRIBUTES: Final = dict.fromkeys(
+_SECRET_ATTRIBUTES: Final[SensitiveFlags] = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
         *("result", "value", "value_wo", "key", "key_string"),
@@ -164,10 +162,11 @@ def _list_change_sides(
     document: Mapping[str, Any], flags: SensitiveFlags
 ) -> Iterator[tuple[Any, SensitiveFlags]]:
     """Yield (value, its sensitive flags) for `before` and `after` of each resource change."""
-    entries = document.get("resource_changes") or ()
-    for entry, entry_flags in zip(entries, flags["resource_changes"], strict=True):
+    all_flags = get_child_flags(flags, "resource_changes")
+    for index, entry in enumerate(document.get("resource_changes") or ()):
+        change_flags = get_child_flags(get_child_flags(all_flags, index), "change")
         for side in ("before", "after"):
-            yield entry["change"].get(side), entry_flags["change"][side]
+            yield entry["change"].get(side), get_child_flags(change_flags, side)
 
 
 def _omit_resource_changes(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -251,7 +250,7 @@ def _annotate_section(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
         **masked,
         "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
-            remove_sensitive_keys(value.get("after_unknown"), sensitive), CACHEABLE
+            remove_sensitive_keys(value.get("after_unknown"), sensitive), Marker.CACHEABLE
         ),
         "replace_paths": [
             secrets.mask_value(truncate_sensitive_path(path, sensitive)) for path in paths
@@ -291,7 +290,7 @@ class _SensitiveFlagsBuilder:
             ],
             "deferred_changes": [
                 {
-                    "reason": PUBLIC,
+                    "reason": Marker.PUBLIC,
                     "resource_change": self._make_change_flags(entry["resource_change"]),
                 }
                 for entry in get("deferred_changes") or ()
@@ -323,9 +322,9 @@ class _SensitiveFlagsBuilder:
         change_flags = {
             "before": merge_flags(old_flags, type_flags),
             "after": merge_flags(new_flags, type_flags),
-            "actions": PUBLIC,
+            "actions": Marker.PUBLIC,
         }
-        return {**_PUBLIC_FIELDS, "change": change_flags | _CACHEABLE_FIELDS}
+        return {**_PUBLIC_FIELDS, "change": {**change_flags, **_CACHEABLE_FIELDS}}
 
     def _get_type_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which attributes are sensitive for every resource of the entry's type. Cached."""
@@ -368,7 +367,7 @@ class _SensitiveFlagsBuilder:
         sensitive = merge_flags(
             normalize_flags(resource.get("sensitive_values")), self._get_type_flags(resource)
         )
-        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": CACHEABLE}
+        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": Marker.CACHEABLE}
 
 
 def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
@@ -376,7 +375,7 @@ def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
 
     These are the defaults of sensitive variables, and the constants that are passed to them.
     """
-    calls = {}
+    calls: dict[str, SensitiveFlags] = {}
     for name, call in list_child_objects(module.get("module_calls")):
         called_module = get_map(call, "module")
         arguments = _list_sensitive_names(called_module.get("variables"))
