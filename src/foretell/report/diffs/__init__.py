@@ -4,6 +4,7 @@
     versions.py        removes the hunks that only repeat a new version
     hunks.py           filters and sorts hunks
     lines.py           `format_diff_lines` truncates and highlights a diff for display
+    signs.py           adapts Terraform's plan output to diff highlighting
     side_by_side.py    formats two texts in columns
     context.py         recomputes stored diffs with more or fewer context lines
 

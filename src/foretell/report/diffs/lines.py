@@ -4,11 +4,11 @@ A dashboard or a policy may be one line of thousands of characters, in which a s
 hard to find.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
+from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.text.diff.blocks import compare_lines
 from foretell.text.diff.hunks import remove_header
 from foretell.text.diff.matching import measure_common_ends
@@ -19,11 +19,6 @@ _PREFIX_CHARS = 50
 """How much of its beginning a shortened line keeps."""
 _CONTEXT_CHARS = 40
 """How much a shortened line keeps on each side of the change."""
-_SIGN = re.compile(r"( +)([-+~])(?= )")
-_HEREDOC = re.compile(r'( +(?:[-+~] )?)(?:(?:[\w-]+|"(?:[^"\\]|\\.)*") = )?<<-EOT')
-"""Matches Terraform's `  ~ policy = <<-EOT`. Group 1 ends in the column of the closing `EOT`."""
-_HEREDOC_SIGN_INDENT = 2
-"""In a heredoc, Terraform puts signs this many columns to the right of the closing `EOT`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,35 +92,6 @@ def _split_lines_after_header(diff: str) -> list[str]:
     return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
 
-def move_signs_to_first_column(text: str) -> str:
-    """Move the `+`, `-` and `~` of a Terraform diff to the first column, so GitHub colors the line.
-
-    Terraform writes these signs after the indentation. `~` is also replaced by `!`. In a heredoc,
-    the text itself can start with `-` or `+`, as in a YAML list, so only a sign in the column that
-    Terraform uses is moved. A unified diff is returned unchanged.
-
-    >>> move_signs_to_first_column("  ~ size = 1 -> 2")
-    '!   size = 1 -> 2'
-    """
-    if text.startswith(("--- ", "@@ ")):
-        return text
-
-    lines = text.split("\n")
-    heredoc_column = None  # the column of the current heredoc's closing `EOT`
-    for index, line in enumerate(lines):
-        if match := _SIGN.match(line):
-            indent, sign = match.groups()
-            if heredoc_column is None or len(indent) == heredoc_column + _HEREDOC_SIGN_INDENT:
-                lines[index] = sign.replace("~", "!") + indent + line[match.end() :]
-
-        if heredoc_column is None:
-            opening = _HEREDOC.match(line)
-            heredoc_column = opening.end(1) if opening else None
-        elif line.startswith("EOT", heredoc_column):
-            heredoc_column = None
-    return "\n".join(lines)
-
-
 def shorten_lines(diff: str) -> str:
     """Return the diff with long lines shortened to their changed part."""
     lines = diff.split("\n")
@@ -175,7 +141,12 @@ def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[D
 
 
 def _shorten_line(line: DiffLine) -> DiffLine:
-    """Shorten a long line to its beginning and the text around the change."""
+    """Shorten a long line to its beginning and the text around the change.
+
+    original     +{"title": "API", ........ "interval": 30, "unit": "s" ........}
+                                            ^ start     ^^ changed     ^ stop
+    shortened    +{"title": "API", … "interval": 30, "unit": "s" …
+    """
     text = line.text
     changed = line.changed
     if len(text) <= MAX_LINE_LENGTH:
@@ -188,8 +159,8 @@ def _shorten_line(line: DiffLine) -> DiffLine:
         stop = min(stop, changed.stop + _CONTEXT_CHARS)
     suffix = " …" if stop < len(text) else ""
 
-    offset = len(prefix) - start
-    highlight = range(changed.start + offset, min(changed.stop, stop) + offset)
+    removed_length = start - len(prefix)
+    highlight = range(changed.start - removed_length, min(changed.stop, stop) - removed_length)
     return DiffLine(prefix + text[start:stop] + suffix, highlight)
 
 

@@ -16,6 +16,11 @@ def join_paragraphs(*paragraphs: str) -> str:
     return "\n\n".join(filter(None, paragraphs))
 
 
+def measure_paragraphs(*paragraphs: str) -> int:
+    """Return the characters that the paragraphs add to a text, including a blank line for each."""
+    return sum(len(paragraph) + PARAGRAPH_BREAK_LENGTH for paragraph in paragraphs)
+
+
 def join_lines_within_limit(
     header: str,
     lines: Mapping[int, str],

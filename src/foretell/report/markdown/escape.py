@@ -64,10 +64,15 @@ def escape_quick_actions(body: str) -> str:
 
 def format_code_block(text: str, language: str = "") -> str:
     """Return `text` in a code fence that nothing in it can close."""
-    max_backticks = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
-    fence = "`" * (max_backticks + 1)
+    fence = choose_fence(text)
     code = replace_invisible(text).removesuffix("\n")
     return f"{fence}{language}\n{code}\n{fence}"
+
+
+def choose_fence(text: str) -> str:
+    """Return at least three backticks, and more than the longest run of them in `text`."""
+    longest_run = max((len(run) for run in _BACKTICK_RUNS.findall(text)), default=2)
+    return "`" * (longest_run + 1)
 
 
 def format_code(text: str) -> str:

@@ -10,22 +10,25 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from foretell.report.diffs.lines import (
-    move_signs_to_first_column,
-    shorten_lines,
-    truncate_diff_lines,
-)
+from foretell.report.diffs.lines import shorten_lines, truncate_diff_lines
+from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.report.markdown.budget import (
-    DETAILS_LENGTH,
     MIN_SECTION_LENGTH,
-    PARAGRAPH_BREAK_LENGTH,
+    measure_paragraphs,
 )
-from foretell.report.markdown.escape import escape_html, format_code_block, truncate_lines
+from foretell.report.markdown.escape import (
+    choose_fence,
+    escape_html,
+    format_code_block,
+    truncate_lines,
+)
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
 from foretell.text.wording import format_count
 
 _FENCE_LENGTH = len("```diff\n\n```")
 _MAX_OMISSION_NOTE_LENGTH = len("\n\n*… 1,000,000,000 more lines*")
+_MIN_BUDGET_FOR_BARE_NOTE = MIN_SECTION_LENGTH // 2
+"""With less space, a diff of which no line fits is dropped, and not replaced by a line count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +38,7 @@ class CollapsibleDiff:
     Attributes:
         title: Plain text for the `<summary>`.
         note: Markdown to show above the diff. The caller must escape it.
-        ranks: The risk rank of each hunk. Higher ranks are omitted first; see `RankedDiff`.
+        ranks: A number per hunk, lower for more dangerous changes. The highest are omitted first.
     """
 
     title: str
@@ -45,12 +48,10 @@ class CollapsibleDiff:
 
     def measure_markup(self) -> int:
         """Return the length of the Markdown around the diff, including a trailing blank line."""
-        title_length = len(escape_html(self.title))
-        note_length = len(self.note) + PARAGRAPH_BREAK_LENGTH if self.note else 0
-        fence_length = _FENCE_LENGTH
-        if "```" in self.diff:  # needs a longer fence
-            fence_length = len(format_diff_block(self.diff)) - len(self.diff) + 1
-        return DETAILS_LENGTH + title_length + note_length + fence_length + PARAGRAPH_BREAK_LENGTH
+        markup = format_collapsible(replace(self, diff=""))
+        # Backticks in the diff lengthen both fences.
+        extra_backticks = 2 * (len(choose_fence(self.diff)) - len(choose_fence("")))
+        return measure_paragraphs(markup) + extra_backticks
 
     def measure(self) -> int:
         """Return the length of the untruncated Markdown, including a trailing blank line."""
@@ -75,7 +76,7 @@ def append_diffs_within_limit(
     group_end = "</details>"
     budget = limit - len(header) - len("\n")
     if is_grouped:
-        budget -= len(group_start) + len(group_end) + 2 * PARAGRAPH_BREAK_LENGTH
+        budget -= measure_paragraphs(group_start, group_end)
 
     def assemble(blocks: list[str], notes: list[str]) -> str:
         if is_grouped and blocks:
@@ -87,13 +88,14 @@ def append_diffs_within_limit(
     if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
         return assemble([format_collapsible(section) for section in sections], notes=[])
 
-    budget -= len(describe_omitted_diffs(len(sections))) + len(footer) + 2 * PARAGRAPH_BREAK_LENGTH
-    blocks = _format_excerpts(sections, budget)
+    longest_note = describe_omitted_diffs(len(sections))
+    blocks = _format_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
     notes = []
     if omitted_count := len(sections) - len(blocks):
         notes.append(describe_omitted_diffs(omitted_count))
     if footer:
         notes.append(footer)
+    # This cuts the text only if the header and the notes alone exceed the limit.
     return truncate_lines(assemble(blocks, notes), limit)
 
 
@@ -117,11 +119,15 @@ def describe_omitted_diffs(count: int) -> str:
     return f"*{format_count(count, 'diff')} left out to fit the comment.*"
 
 
+def _describe_omitted_lines(count: int) -> str:
+    return f"*… {format_count(count, 'more line')}*"
+
+
 def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
     """Return `section` as Markdown, with the number of lines omitted from its diff."""
     diff = format_diff_block(section.diff)
     if omitted_lines:
-        diff += f"\n\n*… {format_count(omitted_lines, 'more line')}*"
+        diff += "\n\n" + _describe_omitted_lines(omitted_lines)
     note_lines = [section.note, ""] if section.note else []
     # The title is inside an HTML block, where Markdown's backslash escapes don't work.
     opening = ["<details>", f"<summary>{escape_html(section.title)}</summary>", ""]
@@ -153,9 +159,9 @@ def _format_first_lines(diff: str, budget: int) -> str:
     while True:
         visible_lines = truncate_diff_lines(lines, line_count)
         omitted = len(lines) - len(visible_lines)
-        note = f"*… {format_count(omitted, 'more line')}*"
+        note = _describe_omitted_lines(omitted)
         if not visible_lines:
-            return note if budget >= MIN_SECTION_LENGTH // 2 else ""
+            return note if budget >= _MIN_BUDGET_FOR_BARE_NOTE else ""
         text = "\n\n".join([format_diff_block("\n".join(visible_lines)), note])
         if len(text) <= budget:
             return text
