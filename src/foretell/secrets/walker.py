@@ -119,17 +119,16 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> Any:
-        if flags is Marker.INSIDE_SECRET and (
-            name_looks_secret or not self.is_public_setting(value, key)
-        ):
+        is_inside_secret = flags is Marker.INSIDE_SECRET
+        if is_inside_secret and (name_looks_secret or not self.is_public_setting(value, key)):
             return self.visit_field_of_secret(value, key)
         if name_looks_secret and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
-        return (
-            self.visit_address(value) if flags is Marker.ADDRESS else self.visit_string(value, key)
-        )
+        if flags is Marker.ADDRESS:
+            return self.visit_address(value)
+        return self.visit_string(value, key)
 
     def _walk_object(
         self,
@@ -172,6 +171,7 @@ class Walker(ABC):
         new_items = []
         previous = None
         for index, item in enumerate(items):
+            # In `["--password", "abc"]`, the previous item is the name.
             is_secret = name_looks_secret or self._secret_fields.is_secret_argument(previous, item)
             item_key = "" if type(item) is dict else key
             new_items.append(self.walk(item, get_child_flags(flags, index), item_key, is_secret))
