@@ -104,8 +104,12 @@ def find_credentials(text: str, names: SecretNames) -> Iterator[Span]:
 def _find_url_passwords(text: str) -> Iterator[Span]:
     """Yield the spans of passwords in URLs, and of user names that may be tokens (HTTP, git)."""
     matches = list(_URL_USER.finditer(text))
-    if not matches:
-        yield from (match.span(1) for match in _UNESCAPED_PASSWORD.finditer(text))
+
+    # The lenient pattern could run from one URL into the next, so it only searches between them.
+    gap_starts = [0, *(match.end() for match in matches)]
+    gap_ends = [*(match.start() for match in matches), len(text)]
+    for start, end in zip(gap_starts, gap_ends, strict=True):
+        yield from (match.span(1) for match in _UNESCAPED_PASSWORD.finditer(text, start, end))
 
     for match in matches:
         start, end = match.span("userinfo")

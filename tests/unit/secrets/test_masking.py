@@ -744,3 +744,9 @@ def test_a_token_in_an_unstructured_secret_with_a_url_is_masked_elsewhere(docume
     secrets.collect({"kind": "Secret", "stringData": {"config": config}})
 
     assert secrets.mask_value(f"hooks {host} {token}") == f"hooks {host} ***"
+
+
+def test_an_unescaped_password_is_masked_next_to_another_url() -> None:
+    text = "amqp://a:b/canary1@h amqp://mq:5672,amqp://a:canary2@h amqp://a:b/canary3@h"
+
+    assert Secrets().mask_text(text) == "amqp://***@h amqp://mq:5672,amqp://a:***@h amqp://***@h"
