@@ -13,6 +13,7 @@ Flags come from Terraform plans, provider schemas (`read_schema_flags`), configu
 (`parse_path_rule`) and Kubernetes Secrets (`secret_manifests.py`).
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from itertools import zip_longest
@@ -39,6 +40,8 @@ SensitiveFlags: TypeAlias = (
 )
 
 WILDCARD: Final = "*"
+# `data` and `"tls.key"` in `data["tls.key"]`.
+_PATH_STEP: Final = re.compile(r'"[^"]*+"|[^.\[\]]++')
 
 
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
@@ -217,7 +220,7 @@ def parse_path_rule(path: str) -> tuple[str, SensitiveFlags]:
     >>> parse_path_rule("my_job.env[*].value")
     ('my_job', {'env': {'*': {'value': True}}})
     """
-    resource_type, *steps = path.replace("[", ".").replace("]", "").split(".")
+    resource_type, *steps = _PATH_STEP.findall(path) or [""]
     flags: SensitiveFlags = True
     for step in reversed(steps):
         flags = {step.strip('"'): flags}

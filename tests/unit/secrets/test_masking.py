@@ -750,3 +750,7 @@ def test_an_unescaped_password_is_masked_next_to_another_url() -> None:
     text = "amqp://a:b/canary1@h amqp://mq:5672,amqp://a:canary2@h amqp://a:b/canary3@h"
 
     assert Secrets().mask_text(text) == "amqp://***@h amqp://mq:5672,amqp://a:***@h amqp://***@h"
+
+
+def test_a_quoted_key_in_a_path_rule_can_contain_dots() -> None:
+    assert parse_path_rule('my_map.data["tls.key"]') == ("my_map", {"data": {"tls.key": True}})
