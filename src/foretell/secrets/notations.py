@@ -15,9 +15,12 @@ from foretell.secrets.names import SecretNames
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import PatternSet, Span
 
-_QUOTED: Final = r""""[^"\n]*"|'[^'\n]*'"""
+_RAW_STRING: Final = r""""[^"\n]*"|'[^'\n]*'"""
+# `"a\"b"`, but not `"C:\" b="c"`, in which the backslash is no escape.
+_ESCAPED_STRING: Final = r'"(?:[^"\\\n]|\\.)*+"(?![^\s,;)&|])'
+_QUOTED: Final = rf"{_ESCAPED_STRING}|{_RAW_STRING}"
 _SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
-_POWERSHELL_STRING: Final = rf"(?:{_QUOTED}){{1,9}}"  # a doubled quote is an escape
+_POWERSHELL_STRING: Final = rf"(?:{_RAW_STRING}){{1,9}}"  # a doubled quote is an escape
 _POWERSHELL_SWITCH: Final = r"-(?:asplaintext|force)\b(?::\$true)?"
 _OTHER_ARGUMENTS: Final = r"[^\n|;]{0,300}?"
 _NAME: Final = r"(?P<name>[A-Za-z_][\w.-]*+)"
@@ -35,7 +38,8 @@ _ASSIGNED_VALUE = re.compile(
 _NAME_AND_VALUE: Final = {
     # `--token abc`, but not `--token --verbose`.
     "option": re.compile(
-        rf"(?<![\w-])--?(?P<name>[A-Za-z][\w-]++)[ \t]+(?!-)(?P<value>{_SHELL_WORD})"
+        rf"(?<![\w-])--?(?P<name>[A-Za-z][\w-]++)[ \t]+(?!-)"
+        rf"(?=(?P<value>{_SHELL_WORD}))"  # not consumed, as it may contain more options
     ),
     # `password: two words` or `$password = abc`, but not `password == abc`.
     "rest of line": re.compile(

@@ -40,7 +40,7 @@ def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
 
 def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the spans of values whose name, such as `password`, indicates a secret."""
-    has_separator = "=" in text or ":" in text or " " in text or "</" in text
+    has_separator = "=" in text or ":" in text or " " in text or "\t" in text or "</" in text
     if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_named_secret(text, names):
         return
 

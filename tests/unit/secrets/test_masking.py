@@ -754,3 +754,17 @@ def test_an_unescaped_password_is_masked_next_to_another_url() -> None:
 
 def test_a_quoted_key_in_a_path_rule_can_contain_dots() -> None:
     assert parse_path_rule('my_map.data["tls.key"]') == ("my_map", {"data": {"tls.key": True}})
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        r'login --password "ab\"canary" --verbose',
+        r'run password="C:\" token="canary"',
+        'exec --command "login --token canary"',
+        "requirepass\tcanary",
+    ],
+    ids=["escaped quote", "final backslash", "inside another option", "tab"],
+)
+def test_a_password_in_a_script_is_masked_however_it_is_delimited(script: str) -> None:
+    assert "canary" not in Secrets().mask_value(script)
