@@ -122,14 +122,22 @@ def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
     settings = [match for match in map(_SETTING.fullmatch, parts) if match]
     if len(settings) < len(parts):
         return None
-    if len(settings) == 1 and not settings[0]["value"].startswith(('"', "'")):
-        return None  # a single unquoted `a=b` may be a password that contains `=`
+    if len(settings) == 1 and not _is_one_quoted_string(settings[0]["value"]):
+        return None  # `a=b` may be a password, and `a="b" c="d"` has another separator
 
     values_by_key: dict[str, list[str]] = {}
     for setting in settings:
         value = _unquote_setting(setting["value"].strip())
         values_by_key.setdefault(setting["key"].strip(), []).append(value)
     return values_by_key
+
+
+def _is_one_quoted_string(value: str) -> bool:
+    if not value.startswith(('"', "'")):
+        return False
+    quote = value[0]
+    _, _, after_closing_quote = value[1:].replace("\\" + quote, "").partition(quote)
+    return "=" not in after_closing_quote
 
 
 def _unquote_setting(value: str) -> str:

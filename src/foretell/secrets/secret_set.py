@@ -107,7 +107,8 @@ def is_url_or_multiline(text: str) -> bool:
 
 
 def _find_embedded_credentials(text: str) -> Iterator[str]:
-    yield from _PREFIXED_SECRET.findall(text)
+    for credential in _PREFIXED_SECRET.findall(text):
+        yield credential.strip("\"'")
 
     is_pem = "-----BEGIN" in text
     if is_url_or_multiline(text) and not is_pem:

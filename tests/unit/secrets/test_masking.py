@@ -768,3 +768,19 @@ def test_a_quoted_key_in_a_path_rule_can_contain_dots() -> None:
 )
 def test_a_password_in_a_script_is_masked_however_it_is_delimited(script: str) -> None:
     assert "canary" not in Secrets().mask_value(script)
+
+
+@pytest.mark.parametrize(
+    "dotenv",
+    [
+        'HOST="db"\nSALT="plum7-harbor"\nPORT=80\n',
+        'SALT="plum7-harbor"\nPORT=80\n',
+        'BANNER="two\nlines"\nSALT="plum7-harbor"\n',
+    ],
+)
+def test_a_quoted_value_of_a_dotenv_file_is_masked_elsewhere(dotenv: str) -> None:
+    secrets = Secrets()
+
+    secrets.collect({"kind": "Secret", "stringData": {".env": dotenv}})
+
+    assert secrets.mask_value("hash plum7-harbor") == "hash ***"
