@@ -132,7 +132,11 @@ def _annotate_string(secrets: Secrets, old: str, new: str, masked_old: str, mask
         annotated = _annotate_string(secrets, *(version.text for version in decoded))
         return decoded[-1].encode(annotated)  # in the encoding of `masked_new`
 
-    return "\n".join(_annotate_lines(_mask_lines(secrets, old), _mask_lines(secrets, new)))
+    new_lines = _mask_lines(secrets, new)
+    if "\n".join(line.masked for line in new_lines) != masked_new:
+        # Only the new value is JSON or base64, for example. Masking it by line would miss secrets.
+        return masked_new + _CHANGED_PART if masked_new == masked_old else masked_new
+    return "\n".join(_annotate_lines(_mask_lines(secrets, old), new_lines))
 
 
 def _mask_lines(secrets: Secrets, text: str) -> list[_Line]:

@@ -784,3 +784,13 @@ def test_a_quoted_value_of_a_dotenv_file_is_masked_elsewhere(dotenv: str) -> Non
     secrets.collect({"kind": "Secret", "stringData": {".env": dotenv}})
 
     assert secrets.mask_value("hash plum7-harbor") == "hash ***"
+
+
+def test_plain_text_that_becomes_base64_stays_masked() -> None:
+    new = base64.b64encode(b"user: me\npassword: admin\n").decode()
+    secrets = Secrets()
+    secrets.collect(new)
+
+    annotated = annotate_changes(secrets, "none", new, "none", secrets.mask_value(new))
+
+    assert base64.b64decode(annotated) == b"user: me\npassword: ***\n"
