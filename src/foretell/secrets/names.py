@@ -198,7 +198,7 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
 def is_non_secret_key(name: str) -> bool:
     """Return whether a key indicates a non-secret value, as `host` and `token_ttl` do."""
     if _is_too_long_for_name(name):
-        return True
+        return False
     words = normalize_name(name)
     if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
         return False

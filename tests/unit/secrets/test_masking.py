@@ -794,3 +794,9 @@ def test_plain_text_that_becomes_base64_stays_masked() -> None:
     annotated = annotate_changes(secrets, "none", new, "none", secrets.mask_value(new))
 
     assert base64.b64decode(annotated) == b"user: me\npassword: ***\n"
+
+
+def test_a_long_key_below_a_secret_name_does_not_exempt_its_value() -> None:
+    masked = Secrets().mask_value({"credentials": {"my prod db password": "canary"}})
+
+    assert masked == {"credentials": {"my prod db password": "(sensitive value)"}}
