@@ -47,8 +47,8 @@ _PATH_STEP: Final = re.compile(r'"[^"]*+"|[^.\[\]]++')
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
     """Return flags that cover everything that `first` or `second` covers.
 
-    >>> merge_flags([{"a": True}, None], {"*": {"b": True}})
-    [{'a': True, 'b': True}, {'b': True}]
+    >>> merge_flags([{"a": True}], {"*": {"b": True}})
+    {'0': {'a': True, 'b': True}, '*': {'b': True}}
     """
     if not first or not second or first == second:
         return first or second
@@ -61,10 +61,7 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
         case list(), list():
             return [merge_flags(*items) for items in zip_longest(first, second)]
         case list(), {"*": _}:
-            return [
-                merge_flags(item, get_child_flags(second, index))
-                for index, item in enumerate(first)
-            ]
+            return merge_flags({str(index): item for index, item in enumerate(first)}, second)
         case {"*": _}, list():
             return merge_flags(second, first)
         case _:

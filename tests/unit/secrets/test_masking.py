@@ -714,7 +714,7 @@ def test_a_setting_in_a_comment_stays_readable(text: str) -> None:
 def test_a_wildcard_applies_to_each_item_of_a_list() -> None:
     items: SensitiveFlags = [{"a": True}, None]
     wildcard: SensitiveFlags = {"*": {"b": True}}
-    expected = [{"a": True, "b": True}, {"b": True}]
+    expected = {"0": {"a": True, "b": True}, "1": {"b": True}, "*": {"b": True}}
 
     assert merge_flags(items, wildcard) == expected
     assert merge_flags(wildcard, items) == expected
@@ -800,3 +800,9 @@ def test_a_long_key_below_a_secret_name_does_not_exempt_its_value() -> None:
     masked = Secrets().mask_value({"credentials": {"my prod db password": "canary"}})
 
     assert masked == {"credentials": {"my prod db password": "(sensitive value)"}}
+
+
+def test_a_wildcard_applies_to_items_that_have_no_flags_of_their_own() -> None:
+    flags = merge_flags([{"a": True}], {"*": {"b": True}})
+
+    assert Secrets().mask_value([{}, {"b": 1}], flags) == [{}, {"b": "(sensitive value)"}]
