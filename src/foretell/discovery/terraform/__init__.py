@@ -1,7 +1,9 @@
-"""Find a repository's Terraform stacks, and how each of them is planned.
+"""Find a repository's Terraform stacks: each root module or Terragrunt unit, once for each state.
 
-A root module doesn't say in which workspaces, and with which files, it's planned. There are three
-sources for that, and the first one that exists counts: the inventory's list (`listed.py`), the
-repository's `atlantis.yaml` (`atlantis.py`), and guesses from names and code (`guesses.py`). Start
-reading at `stacks.py`, which chooses among them. `list_writer.py` turns guesses into a list.
+Terraform code doesn't specify the workspaces and files that it's planned with. They come from
+`discovery.stacks` in the inventory (`listed.py`). Without that list, `detected.py` combines
+`atlantis.yaml` (`atlantis.py`) with guesses from file names and code (`guesses.py`), and
+`list_writer.py` formats the result as a list for the user to correct.
+
+Start reading at `stacks.py`, whose `RepositoryStackFinder` is the entry point.
 """

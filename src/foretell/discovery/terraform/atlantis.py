@@ -1,10 +1,22 @@
-"""Read the projects of an `atlantis.yaml` (Atlantis, "Repo Level atlantis.yaml Config")."""
+"""Read from `atlantis.yaml` the workspace and the flags with which each project is planned.
+
+    projects:
+      - {dir: db, workspace: prod, workflow: custom}
+    workflows:
+      custom:
+        plan:
+          steps:
+            - plan: {extra_args: [-var-file, $WORKSPACE.tfvars]}
+
+This plans `db` in the workspace `prod` with `db/prod.tfvars`. Steps are never run: all of their
+strings are joined, and searched for flags. See "Repo Level atlantis.yaml Config" in Atlantis' docs.
+"""
 
 import re
 import shlex
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import Any
+from typing import NamedTuple
 
 import msgspec
 
@@ -19,9 +31,9 @@ from foretell.text.wording import join_names
 from foretell.text.yaml.reading import load_documents
 
 ATLANTIS_FILE = "atlantis.yaml"
-_OPTION = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
-_SPACE_AFTER_OPTION = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
-_OTHER_SETTING = re.compile(
+_FLAG = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
+_SPACE_AFTER_FLAG = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
+_UNSUPPORTED_SETTING = re.compile(
     r"(?<![\w-])(?:TF_VAR_\w++|TF_WORKSPACE|--?(?:destroy|exclude|refresh-only|replace|target)\b)"
 )
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
@@ -36,95 +48,133 @@ class _Project(msgspec.Struct):
 
 class _Config(msgspec.Struct):
     projects: list[_Project] | None = None
-    workflows: dict[str, Any] | None = None
+    workflows: dict[str, object] | None = None
+
+
+class _Flag(NamedTuple):
+    name: str  # `var-file`, `backend-config` or `var`
+    argument: str
 
 
 @dataclass(frozen=True, slots=True)
 class AtlantisProject:
-    """A project, and the `options` that its workflow passes, such as ("var-file", "a.tfvars").
+    """A project, with the settings from its workflow.
 
-    `other_settings` change the plan too, but Foretell doesn't pass them, such as `-target`.
+    Attributes:
+        name: Distinguishes the projects of one directory. May be empty.
+        unsupported_settings: Settings that affect the plan but aren't reproduced, like `-target`.
     """
 
     name: str
     workspace: str
-    options: tuple[tuple[str, str], ...]
-    other_settings: tuple[str, ...] = ()
+    flags: tuple[_Flag, ...]
+    unsupported_settings: tuple[str, ...]
 
     def make_variant(self, directory: str, revision: RevisionTree) -> StackVariant:
-        """Return how Atlantis plans this project, which is in `directory`."""
-        var_files, backend_files = [], []
-        values, backend_values = {}, {}
-        for option, argument in self.options:
-            name, has_value, value = argument.partition("=")
-            if option == "var-file":
-                var_files.append(join(directory, argument))
-            elif option == "var":
-                values[name] = value
-            elif not has_value:
-                backend_files.append(join(directory, argument))
-            elif not read_secret_reference({name: value}):  # no backend has such a setting
-                backend_values[name] = value
-        own_file = join(directory, f"env/{self.workspace}.tfvars")  # Atlantis always passes it
-        if own_file in revision.files and own_file not in var_files:
-            var_files.append(own_file)
-        files = tuple(var_files), tuple(backend_files)
-        variant = StackVariant(
-            self.name, self.workspace, *files, backend_values, values, is_guess=False
-        )
-        return self._add_ambiguity(variant)
+        """Return the Terraform options of this project, which is in `directory`."""
+        var_files = []
+        backend_files = []
+        values = {}
+        backend_values = {}
+        for flag in self.flags:
+            key, equals_sign, value = flag.argument.partition("=")
+            match flag.name:
+                case "var-file":
+                    var_files.append(join(directory, flag.argument))
+                case "var":
+                    values[key] = value
+                case "backend-config" if not equals_sign:
+                    backend_files.append(join(directory, flag.argument))
+                # Drop `env=TOKEN`: no backend has that key, and Foretell would resolve the secret.
+                case "backend-config" if not read_secret_reference({key: value}):
+                    backend_values[key] = value
 
-    def _add_ambiguity(self, variant: StackVariant) -> StackVariant:
-        if self.other_settings:
-            settings = join_names(self.other_settings)
-            ambiguity = (
-                f"Its workflow in {ATLANTIS_FILE} uses {settings}. What should Terraform get?"
-            )
-            return variant.add_ambiguity(ambiguity, ("vars",))
-        if any("$" in argument for _, argument in self.options):
-            ambiguity = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
-            return variant.add_ambiguity(ambiguity, ("varFiles", "vars", "backendConfig"))
+        implicit_file = join(directory, f"env/{self.workspace}.tfvars")  # Atlantis always passes it
+        if implicit_file in revision.files and implicit_file not in var_files:
+            var_files.append(implicit_file)
+
+        variant = StackVariant(
+            name=self.name,
+            workspace=self.workspace,
+            var_files=tuple(var_files),
+            backend_files=tuple(backend_files),
+            backend_values=backend_values,
+            values=values,
+            is_guess=False,
+        )
+        return self._check_reproducible(variant)
+
+    def _check_reproducible(self, variant: StackVariant) -> StackVariant:
+        """Add a question for the user if the workflow has, for example, `-target` or `$REGION`."""
+        if self.unsupported_settings:
+            settings = join_names(self.unsupported_settings)
+            text = f"Its workflow in {ATLANTIS_FILE} uses {settings}. What should Terraform get?"
+            return variant.with_ambiguity(text, resolved_by=("vars",))
+        if any("$" in flag.argument for flag in self.flags):
+            text = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
+            return variant.with_ambiguity(text, resolved_by=("varFiles", "vars", "backendConfig"))
         return variant
 
 
-def read_projects(revision: RevisionTree) -> tuple[dict[str, list[AtlantisProject]], str]:
-    """Return the projects by directory, or else why the file is invalid."""
+@dataclass(frozen=True, slots=True)
+class AtlantisConfig:
+    """The projects by directory. An invalid file has an `error`, and no projects."""
+
+    projects: dict[str, list[AtlantisProject]]
+    error: str | None = None
+
+
+def read_atlantis_config(revision: RevisionTree) -> AtlantisConfig:
+    """Read a revision's `atlantis.yaml`. A missing file counts as an empty one."""
     content = revision.read(ATLANTIS_FILE) or revision.read("atlantis.yml") or b""
     projects = defaultdict(list)
     try:
         for document in load_documents(content, source=ATLANTIS_FILE):
             config = msgspec.convert(document.value, _Config)
-            for item in config.projects or ():
-                steps = get_field(config.workflows, item.workflow or "default", "plan", "steps")
-                command = _expand(" ".join(find_strings(steps)), item)
-                options, others = _find_options(command), tuple(_OTHER_SETTING.findall(command))
-                name = _name_project(item, config.projects or [])
-                projects[join(item.dir)].append(
-                    AtlantisProject(name, item.workspace, options, others)
-                )
+            for project in config.projects or ():
+                projects[join(project.dir)].append(_read_project(project, config))
     except InvalidRequest as error:
-        return {}, error.message
-    except (msgspec.ValidationError, ValueError) as error:  # the latter for an unclosed quote
-        return {}, f"{ATLANTIS_FILE}: {error}"
-    return projects, ""
+        return AtlantisConfig({}, error=error.message)
+    except (msgspec.ValidationError, ValueError) as error:  # shlex rejects an unclosed quote
+        return AtlantisConfig({}, error=f"{ATLANTIS_FILE}: {error}")
+    return AtlantisConfig(projects)
+
+
+def _read_project(project: _Project, config: _Config) -> AtlantisProject:
+    steps = get_field(config.workflows, project.workflow or "default", "plan", "steps")
+    command = _expand_variables(" ".join(find_strings(steps)), project)
+    return AtlantisProject(
+        name=_name_project(project, config.projects or []),
+        workspace=project.workspace,
+        flags=_find_flags(command),
+        unsupported_settings=tuple(_UNSUPPORTED_SETTING.findall(command)),
+    )
 
 
 def _name_project(project: _Project, projects: list[_Project]) -> str:
-    """Return what tells a project from the others in its directory: usually its workspace."""
-    twins = [x for x in projects if (x.dir, x.workspace) == (project.dir, project.workspace)]
+    """Name a project after its workspace, unless another in its directory has the same one."""
+    twins = [
+        other
+        for other in projects
+        if (other.dir, other.workspace) == (project.dir, project.workspace)
+    ]
     if len(twins) > 1:
         return project.name or str(twins.index(project))
     return "" if project.workspace == DEFAULT_WORKSPACE else project.workspace
 
 
-def _find_options(command: str) -> tuple[tuple[str, str], ...]:
-    """Atlantis joins the arguments of a step, and a shell splits them."""
-    words = shlex.split(_SPACE_AFTER_OPTION.sub(r"\1=", command))
-    matches = filter(None, map(_OPTION.fullmatch, words))
-    return tuple(dict.fromkeys((match[1], match[2]) for match in matches))
+def _find_flags(command: str) -> tuple[_Flag, ...]:
+    """Return the distinct flags. Atlantis passes arguments through a shell, so quotes apply.
+
+    >>> _find_flags("plan -lock=false -var 'a=b c'")
+    (_Flag(name='var', argument='a=b c'),)
+    """
+    words = shlex.split(_SPACE_AFTER_FLAG.sub(r"\1=", command))
+    matches = filter(None, map(_FLAG.fullmatch, words))
+    return tuple(dict.fromkeys(_Flag(*match.groups()) for match in matches))
 
 
-def _expand(command: str, project: _Project) -> str:
+def _expand_variables(command: str, project: _Project) -> str:
     """Replace the variables that Atlantis sets for a project. Others stay as they are."""
     values = {"WORKSPACE": project.workspace, "PROJECT_NAME": project.name, "DIR": "."}
     return _VARIABLE.sub(lambda match: values.get(match[1], match[0]), command)

@@ -1,4 +1,10 @@
-"""Find the directories that can be stacks, and read their code."""
+"""Find the directories that Terraform or Terragrunt can plan, and read their code.
+
+live/db/main.tf            has a provider or a backend    likely deployed
+live/vpc/terragrunt.hcl    a Terragrunt unit              likely deployed
+.bootstrap/main.tf         hidden, but has a backend      skipped, with a question to the user
+modules/db/main.tf         has no backend                 ignored
+"""
 
 import posixpath
 import re
@@ -11,8 +17,14 @@ from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.stack import is_generated
 from foretell.text.paths import find_reachable, join
 
+# A `revision` is an index into `RepositoryFiles.revisions`. A single revision counts as the base.
+BASE = 0
+HEAD = 1
+
+# `source = "../lib"` and `backend "s3" {`, in HCL or JSON.
 _LOCAL_SOURCE = re.compile(r'\bsource"? *+[=:] *+"(\.\.?/[^"]*+)"')
 _BACKEND = re.compile(r'\bbackend(?: ++"?\w++"? *+\{|" *+:)')
+# Not anchored, so it also matches `prod.tfvars` and `main.tf.json`.
 _INPUT_NAME = re.compile(r"\.(?:tf|tofu)|terragrunt\.")
 
 
@@ -20,36 +32,35 @@ class StackDirectories:
     """The root modules and Terragrunt units of all revisions."""
 
     def __init__(self, layout: RepositoryLayout) -> None:
-        self.files, self._layout = layout.files, layout
+        self.files = layout.files
         self.units = layout.units
-        self._sources: dict[tuple[str, int], list[str]] = {}
+        self._root_modules = layout.root_modules - layout.units.modules
+        self._called_modules: dict[tuple[str, int], list[str]] = {}
 
     @cached_property
-    def usual(self) -> set[str]:
+    def likely(self) -> set[str]:
         """The units, and the root modules that aren't among examples, tests or shared modules."""
         directories = set(self.units.revisions)
-        for directory in self._layout.root_modules - self.units.modules:
+        for directory in self._root_modules:
             if "modules" not in directory.split("/") and not is_skipped(f"{directory}/"):
                 directories.add(directory)
         return directories
 
     @cached_property
-    def unusual(self) -> set[str]:
-        """The other directories that may have a state, such as `.bootstrap`."""
+    def skipped(self) -> set[str]:
+        """The directories that may have a state, but are left out because of their path."""
         directories = set()
-        for directory in self._layout.root_modules - self.usual - self.units.modules:
-            if any(
-                self.has_backend(directory, revision) for revision in self.list_revisions(directory)
-            ):
+        for directory in self._root_modules - self.likely:
+            revisions = self.list_revisions(directory)
+            if any(self.has_backend(directory, revision) for revision in revisions):
                 directories.add(directory)
+
         for path in self.files.files:
             if posixpath.basename(path) in UNIT_FILES and is_skipped(path):
                 directories.add(posixpath.dirname(path))
-        return {
-            directory
-            for directory in directories
-            if not any(map(is_generated, directory.split("/")))
-        }
+
+        # Caches such as `.terragrunt-cache` contain copies of real modules.
+        return {path for path in directories if not any(map(is_generated, path.split("/")))}
 
     def is_unit(self, directory: str) -> bool:
         """Return whether Terragrunt runs in a directory."""
@@ -57,12 +68,16 @@ class StackDirectories:
 
     def read_names(self, directory: str) -> PathNames:
         """Return the deployment, environment and region that a directory's path names."""
-        return (
-            read_unit_names(directory) if self.is_unit(directory) else read_stack_names(directory)
-        )
+        if self.is_unit(directory):
+            return read_unit_names(directory)
+        return read_stack_names(directory)
+
+    def has_code(self, directory: str) -> bool:
+        """Return whether any revision has Terraform or Terragrunt code in a directory."""
+        return bool(self.list_revisions(directory))
 
     def list_revisions(self, directory: str) -> list[int]:
-        """Return the positions of the revisions in which a directory has code."""
+        """Return the revisions in which a directory has code, oldest first."""
         if directory in self.units.revisions:
             return sorted(self.units.revisions[directory])
         revisions: set[int] = set()
@@ -73,7 +88,8 @@ class StackDirectories:
 
     def read_code(self, directory: str, revision: int) -> dict[str, str]:
         """Return the text of the files that Terraform loads from a directory, by name."""
-        tree, texts = self.files.revisions[revision], {}
+        tree = self.files.revisions[revision]
+        texts = {}
         for path in self.files.list_children(directory):
             if path in tree.files and (path.endswith(CONFIGURATION_SUFFIXES) or is_automatic(path)):
                 content = tree.read(path) or b""
@@ -87,26 +103,30 @@ class StackDirectories:
     def find_modules(self, directory: str, revision: int) -> set[str]:
         """Return the directory, and the local modules that it calls at any depth."""
 
-        def list_sources(module: str) -> list[str]:
-            if (module, revision) not in self._sources:
+        def list_called(module: str) -> list[str]:
+            if (module, revision) not in self._called_modules:
                 names = _LOCAL_SOURCE.findall("\n".join(self.read_code(module, revision).values()))
-                self._sources[module, revision] = [join(module, name) for name in names]
-            return self._sources[module, revision]
+                self._called_modules[module, revision] = [join(module, name) for name in names]
+            return self._called_modules[module, revision]
 
-        return find_reachable(directory, list_sources)
+        return find_reachable(directory, list_called)
 
     def list_inputs(self, directory: str) -> set[str]:
         """Return the files and directories with a stack's code, including the shared ones."""
-        own = self.files.list_children(directory)
-        paths = {path for path in own if _INPUT_NAME.search(posixpath.basename(path))}
+        children = self.files.list_children(directory)
+        paths = {path for path in children if _INPUT_NAME.search(posixpath.basename(path))}
         paths |= self.units.inputs.get(directory, set())
-        sources = {directory, *(paths - self.files.files)}
+
+        # A unit's inputs include directories, such as its `source`, which can call more modules.
+        modules = {directory, *(paths - self.files.files)}
         for revision in self.list_revisions(directory):
-            for source in sources:
-                paths |= self.find_modules(source, revision)
+            for module in modules:
+                paths |= self.find_modules(module, revision)
+
+        # The stack's directory and the repository root ("") also contain unrelated files.
         return paths - {directory, ""}
 
 
 def is_automatic(path: str) -> bool:
-    """Return whether Terraform loads a variables file without being told to."""
+    """Return whether Terraform loads a variables file by itself, such as `a.auto.tfvars`."""
     return bool(AUTO_VAR_FILE.search(posixpath.basename(path)))

@@ -1,4 +1,15 @@
-"""Find the variables files and backend files of root modules, and the environment of each."""
+"""Match variables files and backend files to Terraform root modules and environments.
+
+    db/main.tf
+    db/common.tfvars           variables for db, in all environments
+    db/env/backend-prod.hcl    backend for db, in prod
+    dns/main.tf
+    vars/dns/prod.tfvars       variables for dns, in prod, if dns declares one of them
+    vars/backend.tfvars        backend for db and dns, in all environments
+
+A file's *scope* is the nearest parent directory that is or contains a root module: `db` for the
+files in it, and the repository root for those in `vars`. Only modules in its scope can use a file.
+"""
 
 import posixpath
 import re
@@ -18,27 +29,30 @@ from foretell.text.paths import list_parents
 
 _MAY_BE_BACKEND = re.compile(r"\.hcl$|backend.{0,100}\.(?:conf|config|tfvars|tfvars\.json)$")
 _EXTENSION = re.compile(r"(?:\.\w++\.tfbackend|(?:\.auto)?\.tfvars(?:\.json)?|\.\w++)$")
-"""The convention for a backend file is `NAME.BACKEND.tfbackend`."""
-_FILLER = re.compile(
+"""Includes compound extensions, as in `prod.s3.tfbackend` and `prod.auto.tfvars.json`."""
+_GENERIC_WORD = re.compile(
     r"backends?|conf|configs?|envs?|environments?|inputs|main|params|remote|secrets?|settings"
     r"|base|common|defaults|global|shared"
     r"|stages|state|terraform|tf|tfvars|values|variables|vars|workspaces?|s3|gcs|azurerm"
 )
-_LOCATION = {"address", "bucket", "conn_str", "key", "path", "prefix", "storage_account_name"}
+"""Words in a path that aren't part of an environment's name."""
+_LOCATION_KEYS = {"address", "bucket", "conn_str", "key", "path", "prefix", "storage_account_name"}
+"""Backend settings that locate a state."""
 _EXAMPLE = re.compile(r"(?i)(?:^|[._-])(?:example|sample|template|dist)s?[._-]")
 _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
+"""A top-level `size =` in HCL (group 1), or a barely indented `"size":` in JSON (group 2)."""
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
 
 @dataclass(frozen=True, slots=True)
 class StackFile:
-    """A file that may be passed to a root module. Without a `name`, all environments get it.
+    """A file that may be passed to a root module. An empty `environment` means all of them.
 
     A file such as `backend.tfvars` can be for the backend and set variables too.
     """
 
     path: str
-    name: str
+    environment: str
     is_backend: bool
     sets_variables: bool
 
@@ -51,56 +65,67 @@ def find_stack_files(
     for module in sorted(modules):
         for directory in list_parents(module):
             modules_below[directory].append(module)
-    found = defaultdict(list)
+    scopes = {*modules, *modules_below}
+
+    files_by_module = defaultdict(list)
     for path in sorted(files.files):
-        is_input = path.endswith(VAR_FILE_SUFFIXES) or _is_backend_file(files, path)
+        is_backend = _is_backend_file(files, path)
+        is_input = is_backend or path.endswith(VAR_FILE_SUFFIXES)
         if not is_input or is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)):
             continue
-        # The file belongs to the nearest directory that is a root module, or has some below it.
-        homes = (item for item in list_parents(path) if item in modules or item in modules_below)
-        home = next(homes, None)
-        if home is None or _is_used_otherwise(files, path, home):
+        scope = next((parent for parent in list_parents(path) if parent in scopes), None)
+        if scope is None or _is_already_used(files, path, scope):
             continue
-        relative = posixpath.relpath(path, home or ".")
-        is_backend = _is_backend_file(files, path)
-        words = re.split(r"[/._-]", _EXTENSION.sub("", relative))
-        owners = [home] if home in modules else _select_owners(modules_below[home], words)
-        for module in owners:
-            is_own_variables_file = module == home and not is_backend
-            sets_variables = is_own_variables_file or _sets_variable(files, path, module)
+
+        stem = _EXTENSION.sub("", posixpath.relpath(path, scope or "."))
+        users = [scope] if scope in modules else _select_modules(modules_below[scope], stem)
+        for module in users:
+            is_local_var_file = module == scope and not is_backend
+            sets_variables = is_local_var_file or _sets_variable(files, path, module)
             if sets_variables or is_backend:
-                name = _name_file(relative, module)
-                found[module].append(StackFile(path, name, is_backend, sets_variables))
-    return found
+                file = StackFile(path, _read_environment(stem, module), is_backend, sets_variables)
+                files_by_module[module].append(file)
+    return files_by_module
 
 
 def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
-    """Return the variables that files set."""
-    return {
-        native or json for path in paths for native, json in _ASSIGNED.findall(files.read(path))
-    }
+    """Return the names of the variables that these files set, in any revision."""
+    return {hcl or json for path in paths for hcl, json in _ASSIGNED.findall(files.read(path))}
 
 
-def _is_used_otherwise(files: RepositoryFiles, path: str, home: str) -> bool:
-    """Return whether a file is in the directory of another module, or Terraform loads it anyway."""
+def _is_already_used(files: RepositoryFiles, path: str, scope: str) -> bool:
+    """Return whether a file belongs to another module, or Terraform loads it automatically.
+
+    In the scope `db`, examples are `db/modules/user/prod.tfvars` and `db/terraform.tfvars`.
+    But `db/eu/terraform.tfvars` has no code next to it, so it must be passed.
+    """
     directory, name = posixpath.split(path)
     has_code = any(file.endswith(CONFIGURATION_SUFFIXES) for file in files.list_children(directory))
-    return has_code and (directory != home or bool(AUTO_VAR_FILE.search(name)))
+    return has_code and (directory != scope or bool(AUTO_VAR_FILE.search(name)))
 
 
 def _is_backend_file(files: RepositoryFiles, path: str) -> bool:
-    has_location = _MAY_BE_BACKEND.search(path) and _LOCATION & list_assigned(files, [path])
-    return bool(has_location) or path.endswith(".tfbackend")
+    if _MAY_BE_BACKEND.search(path):
+        # The name isn't enough: `nginx/backend.conf` has nothing to do with Terraform.
+        return not _LOCATION_KEYS.isdisjoint(list_assigned(files, [path]))
+    return path.endswith(".tfbackend")
 
 
-def _select_owners(modules: list[str], words: list[str]) -> Iterator[str]:
-    """Yield the modules that a file outside of them is for, as `vars/dns/prod.tfvars` names one."""
+def _select_modules(modules: list[str], stem: str) -> Iterator[str]:
+    """Narrow the modules down by the module name and the stage in a file's path, if it has any.
+
+    >>> list(_select_modules(["dev/dns", "prod/db", "prod/dns"], "vars/dns/prod"))
+    ['prod/dns']
+    """
+    # Dashes on both sides make the search match whole words only.
+    words = re.split(r"[/._-]", stem)
     dashed_path = f"-{'-'.join(words)}-"
     named_modules = []
     for module in modules:
         dashed_name = re.sub("[._]", "-", posixpath.basename(module))
         if f"-{dashed_name}-" in dashed_path:
             named_modules.append(module)
+
     stages = set(filter(is_stage, words))
     for module in named_modules or modules:
         environment = read_stack_names(module).environment
@@ -113,28 +138,31 @@ def _sets_variable(files: RepositoryFiles, path: str, module: str) -> bool:
     """Return whether a file sets a variable of the module, and isn't loaded by it already."""
     if not path.endswith(VAR_FILE_SUFFIXES):
         return False
-    own_texts = [
+    module_texts = [
         files.read(file)
         for file in files.list_children(module)
         if file != path and file.endswith((".tf", ".tofu", ".tfvars"))
     ]
-    if files.read(path) in own_texts:
-        return False  # the module links to it, and passing it again would raise its precedence
-    declared = {name for text in own_texts for name in _DECLARED.findall(text)}
+    if files.read(path) in module_texts:
+        return False  # symlinked into the module: passing it again would raise its precedence
+    declared = {name for text in module_texts for name in _DECLARED.findall(text)}
     return not declared.isdisjoint(list_assigned(files, [path]))
 
 
-def _name_file(relative: str, module: str) -> str:
-    """Return what a path says beyond the module's own: `prod` for `env/backend-prod.hcl`."""
-    own = {*module.split("/"), read_stack_names(module).environment}
-    parts = re.split(r"[/.]", _EXTENSION.sub("", relative))
+def _read_environment(stem: str, module: str) -> str:
+    """Return a file's path without generic words, repetitions and names from the module's path.
+
+    >>> [_read_environment(stem, "db") for stem in ("env/backend-prod", "db/prod/eu_1", "common")]
+    ['prod', 'prod-eu_1', '']
+    """
+    module_names = {*module.split("/"), read_stack_names(module).environment}
     names = []
-    for part in parts:
-        if part in own:
+    for segment in re.split(r"[/.]", stem):
+        if segment in module_names:
             continue
-        name = ""
-        for separator, word in re.findall(r"([_-]?)([^_-]+)", part):
-            if not _FILLER.fullmatch(word):
-                name += separator + word
-        names.append(name.lstrip("_-"))
-    return "-".join(name for name in dict.fromkeys(names) if name and name not in own)
+        words = re.findall(r"([_-]?)([^_-]+)", segment)
+        kept = [separator + word for separator, word in words if not _GENERIC_WORD.fullmatch(word)]
+        name = "".join(kept).lstrip("_-")
+        if name and name not in module_names and name not in names:
+            names.append(name)
+    return "-".join(names)

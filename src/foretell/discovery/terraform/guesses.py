@@ -1,16 +1,24 @@
-"""Guess in which workspaces, and with which files, a root module is planned.
+"""Guess the workspaces and files with which a Terraform root module is planned.
 
-A wrong guess hides a change or invents a deletion. So where the repository doesn't say, a stack
-is reported as ambiguous, and its result is Unknown until the inventory lists it.
+    db/
+    ├── main.tf          uses `terraform.workspace`
+    ├── common.tfvars
+    ├── dev.tfvars       variant `dev`:  workspace dev,  common.tfvars and dev.tfvars
+    └── prod.tfvars      variant `prod`: workspace prod, common.tfvars and prod.tfvars
+
+Files are first grouped into one *variant* for each environment, which then gets a workspace.
+A wrong guess would hide a change or invent a deletion. So a doubtful variant gets an *ambiguity*:
+a question for the user, which makes its result Unknown until the inventory resolves it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 
 from foretell.discovery.names import is_stage
 from foretell.discovery.terraform.directories import StackDirectories, is_automatic
 from foretell.discovery.terraform.files import StackFile, find_stack_files, list_assigned
-from foretell.discovery.terraform.variants import STATE_KEYS, StackVariant
+from foretell.discovery.terraform.variants import STATE_OPTIONS, StackVariant
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any
@@ -23,149 +31,179 @@ class VariantGuesser:
     def __init__(
         self, directories: StackDirectories, modules: Collection[str], exclude: Sequence[str]
     ) -> None:
-        self._directories, self._files, self._exclude = directories, directories.files, exclude
-        self._stack_files = find_stack_files(directories.files, modules) if modules else {}
+        self._directories = directories
+        self._files = directories.files
+        self._modules = modules
+        self._exclude = exclude
 
     def guess(self, directory: str, revision: int, workspaces: Sequence[str]) -> list[StackVariant]:
-        """Return the states of a root module. `workspaces` is empty if they aren't known."""
-        stack_files = self._select_files(directory, revision)
-        variants = self._group_files(directory, stack_files)
+        """Return a module's variants. `workspaces` are those in `atlantis.yaml`, if any."""
+        files = self._select_files(directory, revision)
+        variants = self._group_by_environment(directory, files)
         if not workspaces:
-            variants = self._find_workspaces(directory, revision, variants, stack_files)
+            variants = self._guess_workspaces(directory, revision, variants, files)
         elif list(workspaces) != [DEFAULT_WORKSPACE]:
-            variants = _assign_workspaces(variants, workspaces, stack_files)
-        if len({(x.workspace, x.backend_files) for x in variants}) == len(variants):
+            variants = _group_by_workspace(workspaces, files)
+
+        # Without workspaces or backend files, `dev.tfvars` and `prod.tfvars` would share a state.
+        states = {(variant.workspace, variant.backend_files) for variant in variants}
+        if len(states) == len(variants):
             return variants
-        ambiguity = f"Where does each of {join_names([x.name for x in variants])} have its state?"
-        return [variant.add_ambiguity(ambiguity, STATE_KEYS) for variant in variants]
+        names = join_names([variant.name for variant in variants])
+        text = f"Where does each of {names} have its state?"
+        return [variant.with_ambiguity(text, resolved_by=STATE_OPTIONS) for variant in variants]
+
+    @cached_property
+    def _files_by_module(self) -> Mapping[str, list[StackFile]]:
+        return find_stack_files(self._files, self._modules) if self._modules else {}
 
     def _select_files(self, directory: str, revision: int) -> list[StackFile]:
         has_backend = self._directories.has_backend(directory, revision)
         selected = []
-        for file in self._stack_files.get(directory, ()):
+        for file in self._files_by_module.get(directory, ()):
             exists = file.path in self._files.revisions[revision].files
             can_be_used = has_backend or not file.is_backend
             if exists and can_be_used and not matches_any(file.path, self._exclude):
                 selected.append(file)
         return selected
 
-    def _group_files(self, directory: str, stack_files: Sequence[StackFile]) -> list[StackVariant]:
-        """Return a variant for each environment that has files, or else one for the directory."""
-        names = sorted({file.name for file in stack_files} - {""})
-        variants = [_make_variant(name, stack_files) for name in names or [""]]
-        files_by_name = {name: [x for x in stack_files if x.name == name] for name in names}
+    def _group_by_environment(
+        self, directory: str, files: Sequence[StackFile]
+    ) -> list[StackVariant]:
+        """Return a variant for each environment that has files, or else a single unnamed one."""
+        environments = _list_environments(files)
+        variants = [_make_variant(name, files) for name in environments or [""]]
+
         unclear_paths = []
-        for name, files in files_by_name.items():
-            if not self._is_clear(directory, name, files_by_name):
-                unclear_paths += [file.path for file in files]
+        for name in environments:
+            if not self._is_complete_environment(directory, name, files):
+                unclear_paths += [file.path for file in files if file.environment == name]
         if not unclear_paths:
             return variants
-        ambiguity = f"In which environments is it planned with {join_names(unclear_paths)}?"
-        return [variant.add_ambiguity(ambiguity, ("varFiles",)) for variant in variants]
+        text = f"In which environments is it planned with {join_names(unclear_paths)}?"
+        return [variant.with_ambiguity(text, resolved_by=("varFiles",)) for variant in variants]
 
-    def _is_clear(
-        self, directory: str, name: str, files_by_name: Mapping[str, Sequence[StackFile]]
+    def _is_complete_environment(
+        self, directory: str, name: str, files: Sequence[StackFile]
     ) -> bool:
-        """Return whether a name is that of an environment which has all of its files."""
-        own_files, other_names = files_by_name[name], files_by_name.keys() - {name}
-        other_files = [file for other in other_names for file in files_by_name[other]]
-        all_files = (*own_files, *other_files)
-        if any(file.is_backend for file in all_files):
+        """Return whether the files for `name` clearly make up an environment of their own."""
+        named_files = [file for file in files if file.environment]
+        own_files = [file for file in named_files if file.environment == name]
+        other_files = [file for file in named_files if file.environment != name]
+
+        # Files must pair up. `production.tfvars` and `backend-prod.hcl` are each incomplete.
+        if any(file.is_backend for file in named_files):
             has_backend = any(file.is_backend for file in own_files)
             has_variables = any(not file.is_backend for file in own_files)
-            needs_variables = any(not file.is_backend for file in all_files)
+            needs_variables = any(not file.is_backend for file in named_files)
             return has_backend and (has_variables or not needs_variables)
-        assigned = list_assigned(self._files, (file.path for file in own_files))
-        if not other_names:  # a file that overrides `terraform.tfvars` may be optional
-            automatic = filter(is_automatic, self._files.list_children(directory))
-            return assigned.isdisjoint(list_assigned(self._files, automatic))
-        if any(other.startswith(f"{name}-") for other in other_names):
-            return False  # `prod` may be a layer below `prod-eu`
-        # Environments set the same variables.
-        assigned_by_others = list_assigned(self._files, (file.path for file in other_files))
-        return is_stage(name) or not assigned.isdisjoint(assigned_by_others)
 
-    def _find_workspaces(
+        # A single `local.tfvars` may be optional if it overrides values of `terraform.tfvars`.
+        variables = list_assigned(self._files, (file.path for file in own_files))
+        if not other_files:
+            automatic = filter(is_automatic, self._files.list_children(directory))
+            return variables.isdisjoint(list_assigned(self._files, automatic))
+
+        # `prod.tfvars` may only hold the defaults for `prod-eu.tfvars`.
+        if any(file.environment.startswith(f"{name}-") for file in other_files):
+            return False
+
+        # `eu.tfvars` and `us.tfvars` set the same variables. `dns.tfvars` and `tags.tfvars` don't.
+        other_variables = list_assigned(self._files, (file.path for file in other_files))
+        return is_stage(name) or not variables.isdisjoint(other_variables)
+
+    def _guess_workspaces(
         self,
         directory: str,
         revision: int,
         variants: list[StackVariant],
         files: Sequence[StackFile],
     ) -> list[StackVariant]:
-        """Give the variants their workspaces, or an ambiguity if the code doesn't tell.
-
-        A workspace that the base's code names still exists if the change stops naming it.
-        """
-        old_use = self._read_workspaces(directory, self._directories.list_revisions(directory)[0])
+        """Return variants with workspaces, according to the code's use of `terraform.workspace`."""
+        oldest = min(self._directories.list_revisions(directory))
+        old_use = self._read_workspace_use(directory, oldest)
         if old_use is None:
-            return variants  # the code doesn't use `terraform.workspace`
-        new_use = self._read_workspaces(directory, revision) or old_use
+            return variants
+
+        # A workspace still exists after a pull request removes its name from the code.
+        new_use = self._read_workspace_use(directory, revision) or old_use
         workspaces = old_use.names | new_use.names
-        known = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
-        ambiguity = f"It uses `terraform.workspace`. Which workspaces does it have{known}?"
-        unclear = [variant.add_ambiguity(ambiguity, ("workspace",)) for variant in variants]
+        besides = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
+        text = f"It uses `terraform.workspace`. Which workspaces does it have{besides}?"
+        unclear = [variant.with_ambiguity(text, resolved_by=("workspace",)) for variant in variants]
 
-        # Without files for environments, only the code can name the workspaces.
-        if not self._has_files_by_environment(directory):
-            assigned = _assign_workspaces(variants, sorted(workspaces), files)
+        # Only the code has names. The keys of `local.sizes[terraform.workspace]` are all possible
+        # workspaces, whereas `terraform.workspace == "prod"` leaves the others open.
+        if not self._has_environment_files(directory):
+            by_workspace = _group_by_workspace(sorted(workspaces), files)
             if old_use.are_all:
-                return assigned
-            return [variant for variant in assigned if variant.name] + unclear
+                return by_workspace
+            return [variant for variant in by_workspace if variant.name] + unclear
 
-        # If each environment has its own backend, they can all use the default workspace.
+        # With `dev.s3.tfbackend` and `prod.s3.tfbackend`, both may use the default workspace.
         if all(variant.name and variant.backend_files for variant in variants):
             if workspaces == {DEFAULT_WORKSPACE}:
                 return variants
             if not workspaces:
                 return unclear
 
-        # Otherwise, each environment is a workspace, unless the code names one without files.
-        environments = {variant.name for variant in variants}
-        without_files = workspaces - environments - {DEFAULT_WORKSPACE}
-        if "" in environments or without_files:
+        # `prod.tfvars` is for the workspace `prod`, provided that every workspace has such a file.
+        environments = _list_environments(files)
+        if not environments or not workspaces <= {*environments, DEFAULT_WORKSPACE}:
             return unclear
         return [replace(variant, workspace=variant.name) for variant in variants]
 
-    def _read_workspaces(self, directory: str, revision: int) -> WorkspaceUse | None:
-        """A called module's names don't count, because other stacks call it too."""
+    def _read_workspace_use(self, directory: str, revision: int) -> WorkspaceUse | None:
+        """Return the workspaces that a module's code names, or None if it doesn't use any."""
         code = self._directories.read_code(directory, revision)
         if use := find_workspace_use(code):
             return use
+
+        # Ignore the names in a called module such as `../lib`, because other stacks call it too.
         for module in self._directories.find_modules(directory, revision):
             if find_workspace_use(self._directories.read_code(module, revision)):
                 return WorkspaceUse()
+
+        # This setting of the S3 backend only affects workspaces other than `default`.
         has_prefix = any("workspace_key_prefix" in text for text in code.values())
-        return WorkspaceUse() if has_prefix and self._has_files_by_environment(directory) else None
+        return WorkspaceUse() if has_prefix and self._has_environment_files(directory) else None
 
-    def _has_files_by_environment(self, directory: str) -> bool:
-        return any(file.name for file in self._stack_files.get(directory, ()))
+    def _has_environment_files(self, directory: str) -> bool:
+        """Check all revisions, so that adding a first `qa.tfvars` destroys no workspace."""
+        return any(file.environment for file in self._files_by_module.get(directory, ()))
 
 
-def _make_variant(name: str, stack_files: Sequence[StackFile]) -> StackVariant:
-    """Return an environment with its own files, after those that it shares with others."""
-    files = [x for x in stack_files if x.name in ("", name)]
-    files.sort(key=lambda file: (len(file.name), file.path.count("/")))
+def _list_environments(files: Sequence[StackFile]) -> list[str]:
+    return sorted({file.environment for file in files if file.environment})
+
+
+def _make_variant(environment: str, files: Sequence[StackFile]) -> StackVariant:
+    """Return a variant with the shared files, and with those of `environment` unless it's empty."""
+    used = [file for file in files if not file.environment or file.environment == environment]
+    # In Terraform the last file wins, so shared files and outer directories come first.
+    used.sort(key=lambda file: (bool(file.environment), file.path.count("/")))
     return StackVariant(
-        name,
-        var_files=tuple(file.path for file in files if file.sets_variables),
-        backend_files=tuple(file.path for file in files if file.is_backend),
+        environment,
+        var_files=tuple(file.path for file in used if file.sets_variables),
+        backend_files=tuple(file.path for file in used if file.is_backend),
     )
 
 
-def _assign_workspaces(
-    variants: Sequence[StackVariant], workspaces: Sequence[str], stack_files: Sequence[StackFile]
+def _group_by_workspace(
+    workspaces: Sequence[str], files: Sequence[StackFile]
 ) -> list[StackVariant]:
     """Return a variant for each workspace, with the files that are named after it."""
-    names = {variant.name for variant in variants} - {""}
-    has_unmatched_files = not names <= set(workspaces)
-    assigned = []
+    environments = _list_environments(files)
+    has_unmatched_files = not set(environments).issubset(workspaces)
+
+    variants = []
     for workspace in workspaces:
-        # The files of `prod` also fit the workspace `shop-prod`.
-        matches = (name for name in names if f"-{workspace}".endswith(f"-{name}"))
-        variant = _make_variant(max(matches, key=len, default=""), stack_files)
-        if not variant.name and has_unmatched_files:
-            ambiguity = f"Which variables files does its workspace {workspace} get?"
-            variant = variant.add_ambiguity(ambiguity, ("varFiles",))
+        # `prod.tfvars` also fits the workspace `shop-prod`.
+        matches = [name for name in environments if f"-{workspace}".endswith(f"-{name}")]
+        variant = _make_variant(max(matches, key=len, default=""), files)
+        if not matches and has_unmatched_files:
+            text = f"Which variables files does its workspace {workspace} get?"
+            variant = variant.with_ambiguity(text, resolved_by=("varFiles",))
         name = "" if workspace == DEFAULT_WORKSPACE else workspace
-        assigned.append(replace(variant, name=name, workspace=workspace))
-    return assigned
+        variants.append(replace(variant, name=name, workspace=workspace))
+    return variants

@@ -1,135 +1,181 @@
-"""Write stacks as the lines of `discovery.stacks`, for people to correct.
+"""Format detected Terraform stacks as a `discovery.stacks` list, for the user to correct.
 
-Each option is written as a template, such as `env/{{ environment.name }}.tfvars`. The most common
-template of the repository stands at the top. A directory or an environment repeats an option only
-if it needs another value.
+To keep the list short, values become templates, and the one that fits most stacks goes to the top.
+A directory or an environment repeats an option only if it needs another value:
+
+    varFiles: ["{{ environment.name }}.tfvars"]
+    paths:
+      db: [dev, prod]
+      dns: [dev, {name: prod, varFiles: [live.tfvars]}]
+
+`listed.py` reads this format.
 """
 
 import json
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeVar, cast
+
+import msgspec
 
 from foretell.discovery.names import read_stack_names, read_unit_names
 from foretell.discovery.suggestions import format_flow
-from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT, make_template_variables
+from foretell.discovery.terraform.listed import (
+    UNNAMED_ENVIRONMENT,
+    StackOptions,
+    make_template_variables,
+)
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.text.nested import map_strings
 
-_NO_OPTIONS: Mapping[str, Any] = {
-    "workspace": None,
-    "varFiles": [],
-    "vars": {},
-    "backendFiles": [],
-    "backendConfig": {},
-}
+DirectoryEntry = list[object] | dict[str, object]
+"""A value in `paths`: a list of environments, or a map with `environments` and options."""
+
+_T = TypeVar("_T")
+_NO_OPTIONS = StackOptions()
 _TEMPLATE_FIELDS = ("directory.path", "environment.name", "resource.name", "directory.name")
+"""If several have the same value, as two do for the directory `envs/prod`, the first is used."""
 
 
 def format_stack_list(stacks_by_directory: Mapping[str, Sequence[FoundStack]]) -> list[str]:
-    """Return the lines below `stacks:`. An ambiguous directory is only a comment."""
+    """Return the YAML lines below `stacks:`. An ambiguous directory is commented out."""
     all_stacks = [stack for stacks in stacks_by_directory.values() for stack in stacks]
     shared = _choose_options(all_stacks, _NO_OPTIONS)
-    changed = _list_differences(_NO_OPTIONS, shared)
-    lines = [f"{key}: {format_flow(value)}" for key, value in changed.items()]
+    overrides = _dump_overrides(_NO_OPTIONS, shared)
+    lines = [f"{key}: {format_flow(value)}" for key, value in overrides.items()]
+
     lines.append("paths:")
     for directory, stacks in sorted(stacks_by_directory.items()):
         line = format_directory_line(directory, stacks, shared)
-        if ambiguities := [entry for stack in stacks for entry in stack.variant.ambiguities]:
-            ambiguity = " ".join(ambiguities[0].text.split())
-            lines += [f"  # {ambiguity} Correct the next line, and remove its `#`.", f"  # {line}"]
+        ambiguities = [ambiguity for stack in stacks for ambiguity in stack.variant.ambiguities]
+        if ambiguities:
+            comment = " ".join(ambiguities[0].text.split())  # a newline would end the comment
+            lines += [f"  # {comment} Correct the next line, and remove its `#`.", f"  # {line}"]
         else:
             lines.append(f"  {line}")
     return lines
 
 
 def format_directory_line(
-    directory: str, stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
+    directory: str, stacks: Sequence[FoundStack], shared: StackOptions = _NO_OPTIONS
 ) -> str:
-    """Return a directory's line, such as `db: [dev, prod]`. `shared` are the list's own options."""
+    """Return a directory's entry as one line of YAML, such as `db: [dev, prod]`."""
     return f"{format_flow(directory or '.')}: {format_flow(describe_directory(stacks, shared))}"
 
 
 def describe_directory(
-    stacks: Sequence[FoundStack], shared: Mapping[str, Any] = _NO_OPTIONS
-) -> Any:
-    """Return the value of a directory's line."""
-    options = _choose_options(stacks, shared)
-    environments: list[Any] = []
+    stacks: Sequence[FoundStack], shared: StackOptions = _NO_OPTIONS
+) -> DirectoryEntry:
+    """Return the entry for one directory's stacks, given the options at the top of the list."""
+    directory_options = _choose_options(stacks, shared)
+    environments: list[object] = []
     for stack in stacks:
-        own = _list_differences(options, _choose_options([stack], options))
-        environments.append({"name": _label(stack), **own} if own else _label(stack))
-    changed = _list_differences(shared, options)
-    return {"environments": environments, **changed} if changed else environments
+        label = _format_label(stack)
+        stack_options = _choose_options([stack], directory_options)
+        overrides = _dump_overrides(directory_options, stack_options)
+        environments.append({"name": label, **overrides} if overrides else label)
 
-
-def _label(stack: FoundStack) -> str:
-    """The resource is left out if the directory's path has it."""
-    environment, resource = stack.names.environment or UNNAMED_ENVIRONMENT, stack.names.cluster
-    in_path = (read(stack.directory).cluster for read in (read_stack_names, read_unit_names))
-    is_in_path = not resource or resource in in_path
-    return environment if is_in_path else f"{environment}/{resource}"
-
-
-def _choose_options(stacks: Sequence[FoundStack], inherited: Mapping[str, Any]) -> dict[str, Any]:
-    """Return for each option the value that is right for most stacks. `inherited` wins a tie."""
-    chosen = {}
-    for key, inherited_value in inherited.items():
-        votes = Counter({json.dumps(inherited_value): 0})
-        for stack in stacks:
-            spellings = map(json.dumps, _list_spellings(stack, key))
-            votes.update(dict.fromkeys(spellings, 1))
-        chosen[key] = json.loads(max(votes, key=votes.__getitem__))
-    return chosen
-
-
-def _list_spellings(stack: FoundStack, key: str) -> list[Any]:
-    """Return the ways to write an option of a stack, the most general one first."""
-    variant = stack.variant
-    value = {
-        "workspace": variant.workspace,
-        "varFiles": [format_listed_path(stack.directory, path) for path in variant.var_files],
-        "vars": dict(variant.values),
-        "backendFiles": [
-            format_listed_path(stack.directory, path) for path in variant.backend_files
-        ],
-        "backendConfig": dict(variant.backend_values),
-    }[key]
-    variables = make_template_variables(stack.directory, stack.names)
-    fields_by_text = {}
-    for field in reversed(_TEMPLATE_FIELDS):
-        variable, attribute = field.split(".")
-        if (text := variables[variable][attribute]) not in ("", "."):
-            fields_by_text[text] = field
-    environment = {variables["environment"]["name"]: "environment.name"}
-    return [_insert_fields(value, fields_by_text), _insert_fields(value, environment), value]
-
-
-def _insert_fields(value: Any, fields_by_text: Mapping[str, str]) -> Any:
-    """Replace whole words with the fields that have them: `prod` with `{{ environment.name }}`."""
-    texts = "|".join(map(re.escape, sorted(fields_by_text, key=len, reverse=True)))
-    word = re.compile(rf"(?<![A-Za-z0-9])(?:{texts})(?![A-Za-z0-9])")
-
-    def format_field(match: re.Match[str]) -> str:
-        return f"{{{{ {fields_by_text[match[0]]} }}}}"
-
-    return map_strings(value, lambda text: word.sub(format_field, text))
+    overrides = _dump_overrides(shared, directory_options)
+    return {"environments": environments, **overrides} if overrides else environments
 
 
 def format_listed_path(directory: str, path: str) -> str:
-    """Return a file as a list names it: from its directory, or else from the top."""
+    """Return a file's path as it's written in the entry of `directory`.
+
+    >>> format_listed_path("db", "db/prod.tfvars"), format_listed_path("db", "vars/prod.tfvars")
+    ('prod.tfvars', '/vars/prod.tfvars')
+    """
     is_inside = not directory or path.startswith(f"{directory}/")
     return path.removeprefix(f"{directory}/") if is_inside else f"/{path}"
 
 
-def _list_differences(inherited: Mapping[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what to write to get `options`. Maps are merged, and null removes a key."""
-    differences: dict[str, Any] = {}
-    for key in (*options, *sorted(inherited.keys() - options.keys())):
-        old, new = inherited.get(key), options.get(key)
-        if isinstance(old, dict) and isinstance(new, dict) and old != new:
-            differences[key] = _list_differences(old, new)
-        elif old != new:
-            differences[key] = new
-    return differences
+def _format_label(stack: FoundStack) -> str:
+    """Return `prod/eu`, or only `prod` if a directory such as `db/prod/eu` implies the rest."""
+    environment = stack.names.environment or UNNAMED_ENVIRONMENT
+    cluster = stack.names.cluster
+    implied = (read(stack.directory).cluster for read in (read_stack_names, read_unit_names))
+    if not cluster or cluster in implied:
+        return environment
+    return f"{environment}/{cluster}"
+
+
+def _choose_options(stacks: Sequence[FoundStack], inherited: StackOptions) -> StackOptions:
+    """Return for each option the value or template that is correct for the most stacks."""
+    spellings_by_stack = [_list_spellings(stack) for stack in stacks]
+
+    def vote(get_option: Callable[[StackOptions], _T]) -> _T:
+        # JSON makes lists and maps hashable. The first key wins a tie, so `inherited` is preferred.
+        votes = Counter({json.dumps(get_option(inherited)): 0})
+        for spellings in spellings_by_stack:
+            votes.update({json.dumps(get_option(spelling)): 1 for spelling in spellings})
+        winner, _ = votes.most_common(1)[0]
+        return cast("_T", json.loads(winner))
+
+    return StackOptions(
+        workspace=vote(lambda options: options.workspace),
+        var_files=vote(lambda options: options.var_files),
+        vars=vote(lambda options: options.vars),
+        backend_files=vote(lambda options: options.backend_files),
+        backend_config=vote(lambda options: options.backend_config),
+    )
+
+
+def _list_spellings(stack: FoundStack) -> list[StackOptions]:
+    """Return three equivalent ways to write a stack's options, the most general one first.
+
+    For example: `{{ directory.path }}-{{ environment.name }}`, `db-{{ environment.name }}`
+    and `db-prod`.
+    """
+    variant = stack.variant
+    literal = StackOptions(
+        workspace=variant.workspace,
+        var_files=[format_listed_path(stack.directory, path) for path in variant.var_files],
+        vars=dict(variant.values),
+        backend_files=[format_listed_path(stack.directory, path) for path in variant.backend_files],
+        backend_config=dict(variant.backend_values),
+    )
+
+    variables = make_template_variables(stack.directory, stack.names)
+    all_fields: dict[str, str] = {}
+    for field in _TEMPLATE_FIELDS:
+        variable, attribute = field.split(".")
+        text = variables[variable][attribute]
+        if text not in ("", "."):
+            all_fields.setdefault(text, field)
+    environment_only = {variables["environment"]["name"]: "environment.name"}
+    return [_insert_fields(literal, all_fields), _insert_fields(literal, environment_only), literal]
+
+
+def _insert_fields(options: StackOptions, fields_by_text: Mapping[str, str]) -> StackOptions:
+    """Replace whole words with template fields, such as `prod` with `{{ environment.name }}`."""
+    longest_first = "|".join(map(re.escape, sorted(fields_by_text, key=len, reverse=True)))
+    word = re.compile(rf"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
+
+    def make_template(text: str) -> str:
+        return word.sub(lambda match: "{{ " + fields_by_text[match[0]] + " }}", text)
+
+    return StackOptions(**map_strings(msgspec.structs.asdict(options), make_template))
+
+
+def _dump_overrides(inherited: StackOptions, options: StackOptions) -> dict[str, object]:
+    return _make_merge_patch(msgspec.to_builtins(inherited), msgspec.to_builtins(options))
+
+
+def _make_merge_patch(old: Mapping[str, object], new: Mapping[str, object]) -> dict[str, object]:
+    """Return the keys that turn `old` into `new`. Maps are merged, and None removes a key.
+
+    >>> _make_merge_patch({"vars": {"a": 1, "b": 2}}, {"vars": {"a": 1, "c": 3}})
+    {'vars': {'c': 3, 'b': None}}
+    """
+    patch: dict[str, object] = {}
+    for key in (*new, *sorted(old.keys() - new.keys())):
+        old_value = old.get(key)
+        new_value = new.get(key)
+        if old_value == new_value:
+            continue
+        if isinstance(old_value, dict) and isinstance(new_value, dict):
+            patch[key] = _make_merge_patch(old_value, new_value)
+        else:
+            patch[key] = new_value
+    return patch

@@ -1,15 +1,27 @@
-"""Read the stacks that an inventory lists in `discovery.stacks`."""
+"""Read the Terraform stacks that the inventory lists under `discovery.stacks`.
+
+    stacks:
+      workspace: "{{ environment.name }}"
+      paths:
+        services/*: [dev, prod]
+        db:
+          varFiles: [db.tfvars]
+          environments: [dev, {name: prod/eu, workspace: europe}]
+
+A directory has one stack for each of its environments. `prod/eu` adds a *resource* name, which
+distinguishes several stacks in `prod`. Options are templates. Those of an environment override
+those of its directory's entry, which override those at the top.
+"""
 
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Any
 
 import msgspec
 
 from foretell.discovery.names import PathNames, make_slug
 from foretell.discovery.terraform.directories import StackDirectories
-from foretell.discovery.terraform.variants import STATE_KEYS, FoundStack, StackVariant
+from foretell.discovery.terraform.variants import STATE_OPTIONS, FoundStack, StackVariant
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import (
     OLD_DIRECTORY_VARIABLE,
@@ -29,76 +41,96 @@ UNNAMED_ENVIRONMENT = "default"
 """In a list, this stands for the environment that the directory's path names, if any."""
 
 
-class _Options(msgspec.Struct, rename="camel"):
-    """The options of one stack, with their templates rendered."""
+class StackOptions(msgspec.Struct, rename="camel"):
+    """The complete options of a stack, after inheritance. `StackOptionsModel` documents each.
+
+    Generated lists have their keys in this order.
+    """
 
     workspace: str | None = None
     var_files: list[str] = []
-    backend_files: list[str] = []
-    backend_config: dict[str, Any] = {}
     vars: dict[str, str | int | float | bool] = {}
+    backend_files: list[str] = []
+    backend_config: dict[str, object] = {}
 
 
 class StackList:
-    """The list of one revision. `entries` has the line of each directory, with globs expanded."""
+    """The `discovery.stacks` of one revision.
+
+    Attributes:
+        entries: The entry of each directory, with globs expanded.
+        unused_patterns: The keys of `paths` that match no Terraform code.
+    """
 
     def __init__(self, model: StackListModel, directories: StackDirectories) -> None:
-        self._model, self._directories = model, directories
+        self._model = model
+        self._directories = directories
         self.entries: dict[str, StackPathModel] = {}
         self.unused_patterns: list[str] = []
-        # A directory's own line wins over a glob, wherever it stands.
-        lines = model.paths or {}
-        for pattern in sorted(lines, key=lambda pattern: not has_wildcard(pattern)):
-            matches = sorted(directories.files.expand([pattern]))
-            if has_wildcard(pattern):
-                matches = [directory for directory in matches if directory in directories.usual]
-            matches = [directory for directory in matches if directories.list_revisions(directory)]
-            self.entries |= dict.fromkeys(matches, lines[pattern])
+
+        # Apply globs first, so that `services/db` overrides `services/*` in any order.
+        entries = model.paths or {}
+        for pattern in sorted(entries, key=has_wildcard, reverse=True):
+            paths = directories.files.expand([pattern])
+            if paths and has_wildcard(pattern):
+                paths &= directories.likely  # `services/*` doesn't match `services/examples`
+            matches = sorted(filter(directories.has_code, paths))
+            self.entries |= dict.fromkeys(matches, entries[pattern])
             if not matches:
                 self.unused_patterns.append(pattern)
 
     def list_stacks(self, directory: str) -> list[FoundStack]:
-        """Return a stack for each environment of a directory. Raises InvalidRequest."""
+        """Return a directory's stacks. Raises InvalidRequest for invalid options."""
         entry = self.entries.get(directory)
         if entry is None:
             return []
-        stacks = [self._make_stack(directory, entry, item) for item in entry.environments]
-        # A unit chooses its own backend, for example by a variable in `env`.
-        if self._directories.is_unit(directory) or not self._may_share_state(stacks):
+
+        stacks = [
+            self._make_stack(directory, entry, environment) for environment in entry.environments
+        ]
+        # A Terragrunt unit chooses its own backend, for example by an environment variable.
+        if self._directories.is_unit(directory) or not _may_share_state(stacks):
             return stacks
-        names = join_names([item.name for item in entry.environments])
-        ambiguity = f"Where does each of {names} have its state?"
-        return [replace(x, variant=x.variant.add_ambiguity(ambiguity, STATE_KEYS)) for x in stacks]
 
-    def _may_share_state(self, stacks: list[FoundStack]) -> bool:
-        """Return whether the list seems to give several environments of a directory the same state.
-
-        If variables choose the state instead, a team says so with `workspace: default`.
-        """
-        variants = [stack.variant for stack in stacks if stack.variant.workspace is None]
-        return len({variant.state for variant in variants}) < len(variants)
+        names = join_names([environment.name for environment in entry.environments])
+        text = f"Where does each of {names} have its state?"
+        return [
+            replace(stack, variant=stack.variant.with_ambiguity(text, resolved_by=STATE_OPTIONS))
+            for stack in stacks
+        ]
 
     def _make_stack(
         self, directory: str, entry: StackPathModel, environment: StackEnvironmentModel
     ) -> FoundStack:
-        names = _name_target(self._directories.read_names(directory), environment.name)
-        templates = merge_config(*map(_dump_options, (self._model, entry, environment)))
-        location = f"discovery.stacks, for {directory or '.'} in {environment.name}"
-        options = _render_options(templates, make_template_variables(directory, names), location)
+        names = _apply_label(self._directories.read_names(directory), environment.name)
+        options = _render_options(
+            layers=(self._model, entry, environment),
+            variables=make_template_variables(directory, names),
+            location=f"discovery.stacks, for {directory or '.'} in {environment.name}",
+        )
         variant = StackVariant(
-            environment.name,
-            options.workspace or None,
-            _resolve_paths(directory, options.var_files),
-            _resolve_paths(directory, options.backend_files),
-            options.backend_config,
-            {name: _format_value(value) for name, value in options.vars.items()},
+            name=environment.name,
+            workspace=options.workspace or None,
+            var_files=_resolve_paths(directory, options.var_files),
+            backend_files=_resolve_paths(directory, options.backend_files),
+            backend_values=options.backend_config,
+            values={name: _format_value(value) for name, value in options.vars.items()},
             is_guess=False,
         )
         return FoundStack(directory, names, variant)
 
 
+def _may_share_state(stacks: list[FoundStack]) -> bool:
+    """Return whether two stacks have the same backend options, and no explicit workspace.
+
+    If variables select the state instead, `workspace: default` turns this check off.
+    """
+    states = [stack.variant.state for stack in stacks if stack.variant.workspace is None]
+    return len(set(states)) < len(states)
+
+
 def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[str, str]]:
-    """Return what the templates of a list can use."""
+    """Return the variables for templates in `discovery.stacks` and `discovery.apps`."""
     location = {"path": directory or ".", "name": posixpath.basename(directory)}
     return {
         "environment": {"name": names.environment or UNNAMED_ENVIRONMENT},
@@ -109,26 +141,26 @@ def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[
     }
 
 
-def _name_target(path_names: PathNames, label: str) -> PathNames:
-    """`label` is an environment, or an environment and a resource, as in `prod/eu`."""
+def _apply_label(path_names: PathNames, label: str) -> PathNames:
+    """Override the names from a directory's path with a label such as `prod` or `prod/eu`."""
     environment, _, resource = label.partition("/")
     if environment == UNNAMED_ENVIRONMENT:
         environment = path_names.environment
     return PathNames(path_names.deployment, environment, resource or path_names.cluster)
 
 
-def _dump_options(model: StackOptionsModel) -> dict[str, Any]:
-    keys = set(StackOptionsModel.model_fields)
-    return model.model_dump(include=keys, by_alias=True, exclude_unset=True)
-
-
 def _render_options(
-    templates: Mapping[str, Any], variables: Mapping[str, Any], location: str
-) -> _Options:
+    layers: Iterable[StackOptionsModel], variables: Mapping[str, Mapping[str, str]], location: str
+) -> StackOptions:
+    """Merge the layers, of which the last wins, and render them. `location` prefixes errors."""
+    keys = set(StackOptionsModel.model_fields)
+    dumps = [layer.model_dump(include=keys, by_alias=True, exclude_unset=True) for layer in layers]
+    templates = merge_config(*dumps)
     try:
-        options = msgspec.convert(render_in_process(templates, variables), _Options)
+        options = msgspec.convert(render_in_process(templates, variables), StackOptions)
     except (InvalidRequest, msgspec.ValidationError) as error:
         raise InvalidRequest(f"{location}: {error}") from error
+
     # A pull request can edit the list, so the list must not give access to secrets.
     if any(find_secret_references(options.backend_config)):
         raise InvalidRequest(
@@ -139,7 +171,11 @@ def _render_options(
 
 
 def _resolve_paths(directory: str, names: Iterable[str]) -> tuple[str, ...]:
-    """A name that starts with a slash starts at the top of the repository. "" is left out."""
+    """Return paths from the repository root, without templates that rendered to nothing.
+
+    >>> _resolve_paths("db", ["prod.tfvars", "/common.tfvars", ""])
+    ('db/prod.tfvars', 'common.tfvars')
+    """
     return tuple(join(directory, name).lstrip("/") for name in names if name)
 
 

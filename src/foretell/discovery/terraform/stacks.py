@@ -1,184 +1,156 @@
-"""Choose the stacks of each revision: from the inventory's list, from Atlantis, or by guessing.
+"""Find the Terraform stacks of the base and head revisions.
 
-Each revision has its own list and its own `atlantis.yaml`, so a pull request can add a stack. But
-an edit of those files can't destroy a stack, give it another name, or get it credentials.
+A *stack* is one state of a root module or Terragrunt unit. This *stack list* declares two:
+
+    discovery:
+      stacks:
+        paths:
+          db: [dev, prod]
+
+If the inventory has a list, only its directories are planned. Otherwise, stacks are detected from
+`atlantis.yaml` and file names. Each revision is read with its own list, so a pull request can add
+a stack. But editing the list can't destroy or rename a stack (`carry_over_stacks`), or give it an
+environment's credentials (`is_vouched_for`).
 """
 
 import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import Any
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout
-from foretell.discovery.names import PathNames, is_stage
-from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, read_projects
-from foretell.discovery.terraform.directories import StackDirectories
+from foretell.discovery.terraform.atlantis import read_atlantis_config
+from foretell.discovery.terraform.carry_over import carry_over_stacks
+from foretell.discovery.terraform.detected import StackDetector
+from foretell.discovery.terraform.directories import BASE, HEAD, StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
-from foretell.discovery.terraform.list_writer import describe_directory, format_directory_line
+from foretell.discovery.terraform.list_writer import (
+    DirectoryEntry,
+    describe_directory,
+    format_directory_line,
+)
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
-from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
-from foretell.text.stages import rank_stage
-from foretell.text.wording import join_names
-
-Revisions = dict[int, list[FoundStack]]
-"""The stacks of one directory, by the position of the revision."""
 
 
 class RepositoryStackFinder:
-    """The stacks of all revisions. `lists` has each revision's list, or is empty if there is none.
+    """The stacks of a base and a head revision, or of a single revision.
 
-    Raises InvalidRequest for an invalid template in a list.
+    `lists` has one stack list for each revision, or is empty if the inventory has none. An invalid
+    template in a list raises InvalidRequest.
+
+    Attributes:
+        stacks: The stacks to plan, by directory and then by revision index. A revision is missing
+            if it has no code in that directory.
     """
 
     def __init__(
         self, layout: RepositoryLayout, settings: DiscoveryModel, lists: Sequence[StackListModel]
     ) -> None:
-        self.directories, self._files, self._settings = (
-            StackDirectories(layout),
-            layout.files,
-            settings,
-        )
+        self.directories = StackDirectories(layout)
+        self._files = layout.files
+        self._settings = settings
         self._lists = [StackList(model, self.directories) for model in lists]
-        self._atlantis = [read_projects(revision) for revision in layout.files.revisions]
-        self.stacks = {
-            directory: self._find_stacks(directory)
-            for directory in self._list_planned_directories()
-        }
+        self._atlantis = [read_atlantis_config(revision) for revision in layout.files.revisions]
+        self._atlantis_directories = {path for config in self._atlantis for path in config.projects}
 
-    @cached_property
-    def included(self) -> set[str]:
-        """The Terraform directories that `discovery.include` names, or that are below one."""
-        named = self._files.expand(self._settings.include)
-        directories = {
-            directory for directory in named if self.directories.list_revisions(directory)
-        }
-        for directory in self.directories.unusual if named else ():
-            if not named.isdisjoint(list_parents(directory)):
-                directories.add(directory)
-        return directories
-
-    @cached_property
-    def _candidates(self) -> set[str]:
-        """The directories that are planned if there is no list."""
-        projects = {directory for by_directory, _ in self._atlantis for directory in by_directory}
-        directories = (
-            self.directories.usual | self.included | (projects - self.directories.units.modules)
-        )
-        return {
-            directory for directory in directories if self.directories.list_revisions(directory)
-        }
-
-    @cached_property
-    def _guesser(self) -> VariantGuesser:
-        modules = {
-            directory for directory in self._candidates if not self.directories.is_unit(directory)
-        }
-        return VariantGuesser(self.directories, modules, self._settings.exclude)
-
-    @cached_property
-    def lines(self) -> dict[str, Any]:
-        """The value of each directory's line in a list of stacks."""
-        return {
-            directory or ".": describe_directory(found[max(found)])
-            for directory, found in self.stacks.items()
-        }
-
-    def _list_planned_directories(self) -> list[str]:
         if self._lists:
-            return sorted(
-                {directory for stack_list in self._lists for directory in stack_list.entries}
-            )
-        return sorted(x for x in self._candidates if not matches_any(x, self._settings.exclude))
+            planned = {path for stack_list in self._lists for path in stack_list.entries}
+        else:
+            planned = {path for path in self._candidates if not matches_any(path, settings.exclude)}
+        self.stacks = {directory: self._find_stacks(directory) for directory in sorted(planned)}
 
-    def _find_stacks(self, directory: str) -> Revisions:
+    def _find_stacks(self, directory: str) -> dict[int, list[FoundStack]]:
         stacks = {}
         for revision in self.directories.list_revisions(directory):
             if self._lists:
                 stacks[revision] = self._lists[revision].list_stacks(directory)
             else:
-                stacks[revision] = self._read_or_guess(directory, revision)
-        is_written_down = self._lists or any(
-            directory in projects for projects, _ in self._atlantis
-        )
-        if is_written_down and stacks.keys() == {0, 1}:
-            stacks[0], stacks[1] = _carry_over(stacks[0], stacks[1], self._files)
+                stacks[revision] = self._detector.list_stacks(directory, revision)
+
+        is_declared = bool(self._lists) or directory in self._atlantis_directories
+        if is_declared and stacks.keys() == {BASE, HEAD}:
+            base, head = self._files.revisions
+            stacks[BASE], stacks[HEAD] = carry_over_stacks(stacks[BASE], stacks[HEAD], base, head)
         return stacks
-
-    def _read_or_guess(self, directory: str, revision: int) -> list[FoundStack]:
-        names, variants = (
-            self.directories.read_names(directory),
-            self._list_variants(directory, revision),
-        )
-        stacks = []
-        for variant in variants:
-            variant_names = _name_variant(names, variant, is_only_variant=len(variants) == 1)
-            stacks.append(FoundStack(directory, variant_names, _compare_stages(names, variant)))
-        return stacks
-
-    def _list_variants(self, directory: str, revision: int) -> list[StackVariant]:
-        if self.directories.is_unit(directory):
-            return [StackVariant()]
-        projects_by_directory, problem = self._atlantis[revision]
-        if problem:
-            ambiguity = f"How does Atlantis plan it? Foretell can't read {problem}."
-            is_known = revision > 0 and directory in self._atlantis[0][0]
-            variants = self._list_variants(directory, 0) if is_known else [StackVariant()]
-            return [variant.add_ambiguity(ambiguity, ("varFiles",)) for variant in variants]
-        projects = projects_by_directory.get(directory, ())
-        if not projects and directory in self._atlantis[0][0]:
-            return []  # the base's projects are carried over
-        if any(project.options or project.other_settings for project in projects):
-            return [x.make_variant(directory, self._files.revisions[revision]) for x in projects]
-        workspaces = sorted({project.workspace for project in projects})
-        variants = self._guesser.guess(directory, revision, workspaces)
-        if len(variants) != len(workspaces):
-            return variants
-        if workspaces == [DEFAULT_WORKSPACE] and variants[0].name and variants[0].var_files:
-            files = join_names(variants[0].var_files)
-            ambiguity = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
-            return [variants[0].add_ambiguity(ambiguity, ("varFiles",))]
-        return [replace(variant, is_guess=False) for variant in variants]
-
-    def is_vouched_for(self, stack: FoundStack) -> bool:
-        """Return whether the base revision counts a stack's directory as one of its environment.
-
-        It does if it has this stack, if its list names it, or if the stack is in a directory such
-        as `live/prod` in which it has other stacks of that environment.
-        """
-        environment = stack.names.environment
-        if (stack.directory, environment) in self._places_of_base:
-            return True
-        listed = self._lists[0].list_stacks(stack.directory) if self._lists else ()
-        if any(other.names.environment == environment for other in listed):
-            return True
-        return (_find_environment_directory(stack), environment) in self._places_of_base
 
     @cached_property
-    def _places_of_base(self) -> set[tuple[str, str]]:
-        """Pairs of a directory and an environment, for the base's stacks and their environments."""
-        places = set()
-        for revisions in self.stacks.values():
-            for stack in revisions.get(0, ()):
-                places.add((stack.directory, stack.names.environment))
-                places.add((_find_environment_directory(stack), stack.names.environment))
-        return places
+    def _candidates(self) -> set[str]:
+        """The directories to plan if there is no list, before `discovery.exclude` applies."""
+        projects = self._atlantis_directories - self.directories.units.modules
+        paths = self.directories.likely | self.included | projects
+        return {path for path in paths if self.directories.has_code(path)}
+
+    @cached_property
+    def included(self) -> set[str]:
+        """The Terraform directories that `discovery.include` adds.
+
+        Both `services` and `services/archive` add `services/archive`, which is skipped by default.
+        """
+        paths = self._files.expand(self._settings.include)
+        if not paths:
+            return set()
+
+        directories = {path for path in paths if self.directories.has_code(path)}
+        for directory in self.directories.skipped:
+            if not paths.isdisjoint(list_parents(directory)):
+                directories.add(directory)
+        return directories
+
+    @cached_property
+    def _detector(self) -> StackDetector:
+        modules = {path for path in self._candidates if not self.directories.is_unit(path)}
+        guesser = VariantGuesser(self.directories, modules, self._settings.exclude)
+        return StackDetector(self.directories, self._atlantis, guesser)
+
+    @cached_property
+    def lines(self) -> dict[str, DirectoryEntry]:
+        """The value for `discovery.stacks.paths` that declares each directory's newest stacks."""
+        return {
+            directory or ".": describe_directory(by_revision[max(by_revision)])
+            for directory, by_revision in self.stacks.items()
+        }
+
+    def is_vouched_for(self, stack: FoundStack) -> bool:
+        """Return whether a stack may get the credentials of its environment.
+
+        A pull request can call anything `prod`, so the evidence must come from the base revision.
+        """
+        environment = stack.names.environment
+        if (stack.directory, environment) in self._base_environments:
+            return True
+
+        # A glob in the base's list, such as `services/*: [prod]`, also covers new directories.
+        listed = self._lists[BASE].list_stacks(stack.directory) if self._lists else ()
+        if any(other.names.environment == environment for other in listed):
+            return True
+
+        # A new `live/prod/cache` is trusted if the base has `live/prod/db`.
+        return (_find_environment_directory(stack), environment) in self._base_environments
+
+    @cached_property
+    def _base_environments(self) -> set[tuple[str, str]]:
+        """The base's (directory, environment) pairs, for both `live/prod/db` and `live/prod`."""
+        pairs = set()
+        for by_revision in self.stacks.values():
+            for stack in by_revision.get(BASE, ()):
+                pairs.add((stack.directory, stack.names.environment))
+                pairs.add((_find_environment_directory(stack), stack.names.environment))
+        return pairs
 
     def list_ambiguities(self) -> Iterator[Ambiguity]:
-        """Ask about each directory that may be a stack, but isn't planned."""
-        unplanned = (self._candidates | self.directories.unusual) - self.stacks.keys()
+        """Yield a question for the user about each directory that may be an unplanned stack."""
+        unplanned = (self._candidates | self.directories.skipped) - self.stacks.keys()
         for directory in sorted(unplanned):
             if matches_any(directory, self._settings.exclude):
                 continue
             paths = tuple(sorted(self.directories.list_inputs(directory)))
             if self._lists:
-                yield self._ask_about_unlisted(directory, paths)
+                yield self._suggest_listing(directory, paths)
             else:
                 text = (
                     f"Do you deploy the Terraform code in {directory}? The guess is no, because of "
@@ -187,8 +159,9 @@ class RepositoryStackFinder:
                 )
                 yield Ambiguity(text, paths, {"include": [directory]})
 
-    def _ask_about_unlisted(self, directory: str, paths: tuple[str, ...]) -> Ambiguity:
-        guesses = self._read_or_guess(directory, self.directories.list_revisions(directory)[-1])
+    def _suggest_listing(self, directory: str, paths: tuple[str, ...]) -> Ambiguity:
+        newest = max(self.directories.list_revisions(directory))
+        guesses = self._detector.list_stacks(directory, newest)
         # The list's own templates are more likely to be right than guessed files.
         names_only = [replace(stack, variant=StackVariant()) for stack in guesses]
         text = (
@@ -202,95 +175,21 @@ class RepositoryStackFinder:
         )
 
     def list_missing_paths(self) -> Iterator[str]:
-        """Yield a sentence for each directory and file of the newest list that doesn't exist."""
+        """Yield a warning for each directory and file of the newest list that doesn't exist."""
         if not self._lists:
             return
-        for pattern in self._lists[-1].unused_patterns:
+
+        newest = len(self._lists) - 1
+        for pattern in self._lists[newest].unused_patterns:
             yield f"discovery.stacks.paths: {pattern} has no Terraform code"
-        for revisions in self.stacks.values():
-            for stack in revisions.get(len(self._lists) - 1, ()):
+        for by_revision in self.stacks.values():
+            for stack in by_revision.get(newest, ()):
                 for path in stack.variant.files:
                     if path not in self._files.revisions[-1].files:
                         yield (
                             f"discovery.stacks: {path} doesn't exist. A path starts in "
                             "the stack's directory, or with a leading / at the repository's root"
                         )
-
-
-def _carry_over(
-    base: Sequence[FoundStack], head: Sequence[FoundStack], files: RepositoryFiles
-) -> tuple[list[FoundStack], list[FoundStack]]:
-    """Return the stacks of a directory in both revisions, with the base's stacks kept in the head.
-
-    A state keeps its name, because rules and credentials go by that name. A stack that the head
-    only stops listing is still planned, and isn't destroyed. Its line may have been a mistake, so
-    it counts as a guess.
-    """
-    new_base, new_head = [], list(head)
-    base_names = {stack.names for stack in base}
-    for old in base:
-        is_listed = any(stack.names == old.names for stack in head)
-        new_names = (stack for stack in new_head if stack.names not in base_names)
-        heir = next((x for x in new_names if x.variant.state == old.variant.state), None)
-        stack = old
-        if not is_listed and heir:
-            new_head[new_head.index(heir)] = replace(heir, names=old.names)
-        elif not is_listed and not (head and _are_own_files_deleted(old, base, files)):
-            stack = replace(old, variant=replace(old.variant, is_guess=True))
-            new_head.append(replace(stack, variant=_omit_missing_files(stack.variant, files)))
-        new_base.append(stack)
-    return new_base, new_head
-
-
-def _are_own_files_deleted(
-    stack: FoundStack, siblings: Sequence[FoundStack], files: RepositoryFiles
-) -> bool:
-    """Return whether the head deletes the files that only this stack has, and doesn't move them."""
-    base, head = files.revisions
-    shared = {path for other in siblings if other is not stack for path in other.variant.files}
-    own = set(stack.variant.files) - shared
-    if not own or not own.isdisjoint(head.files):
-        return False
-    added_contents = {head.read(path) for path in head.files - base.files}
-    return added_contents.isdisjoint(map(base.read, own))
-
-
-def _omit_missing_files(variant: StackVariant, files: RepositoryFiles) -> StackVariant:
-    """Return a variant of the base for the head, with an ambiguity if one of its files is gone."""
-    missing = [path for path in variant.files if path not in files.revisions[1].files]
-    if not missing:
-        return variant
-    ambiguity = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
-    return replace(variant, var_files=(), backend_files=()).add_ambiguity(ambiguity, ())
-
-
-def _name_variant(names: PathNames, variant: StackVariant, *, is_only_variant: bool) -> PathNames:
-    """A variant's name is its environment, or its resource if the directory has an environment."""
-    needs_name = bool(variant.workspace) or not is_only_variant
-    if not names.environment:
-        is_environment = needs_name or is_stage(variant.name)
-        return replace(names, environment=variant.name if is_environment else "")
-    if not needs_name:
-        return names
-    return replace(names, cluster="-".join(filter(None, (names.cluster, variant.name))))
-
-
-def _compare_stages(names: PathNames, variant: StackVariant) -> StackVariant:
-    """Add an ambiguity if, for example, `staging/db` gets the files or workspace of `prod`."""
-    directory_stage = rank_stage(names.environment)
-    if directory_stage is None:
-        return variant
-    for name in (variant.workspace or "", *variant.files):
-        # The last stage in a path counts, as in `staging/db/prod.tfvars`.
-        stages = [rank_stage(part) for part in name.split("/")]
-        stages = [stage for stage in stages if stage is not None]
-        if stages and stages[-1] != directory_stage:
-            ambiguity = (
-                f"Its directory is for {names.environment}, but {posixpath.basename(name)} seems "
-                "to be for another stage. To which environment does it belong?"
-            )
-            return variant.add_ambiguity(ambiguity, ("varFiles", "workspace"))
-    return variant
 
 
 def _find_environment_directory(stack: FoundStack) -> str:

@@ -1,37 +1,52 @@
-"""The options with which a stack is planned."""
+"""The types that describe a Terraform stack.
+
+A root module can have several states. `db/` with `dev.tfvars` and `db/` with `prod.tfvars` are two
+*variants* of it. A *stack* is a directory together with one variant.
+"""
 
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Literal
 
 from foretell.discovery.names import PathNames
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 
-STATE_KEYS = ("workspace", "backendConfig", "backendFiles")
-"""The keys of the agent's config that choose a state."""
+OptionName = Literal["workspace", "varFiles", "vars", "backendFiles", "backendConfig"]
+
+STATE_OPTIONS: tuple[OptionName, ...] = ("workspace", "backendConfig", "backendFiles")
+"""The options that select a Terraform state."""
 
 
 @dataclass(frozen=True, slots=True)
 class StackAmbiguity:
-    """What the repository doesn't say. An override of one of the config `keys` resolves it."""
+    """A question that the user must resolve before a stack is planned.
+
+    Setting any of the options in `keys` under `discovery.overrides` resolves it.
+    """
 
     text: str
-    keys: tuple[str, ...]
+    keys: tuple[OptionName, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class StackVariant:
-    """One state of a root module. `name` tells it from the others, and may be "".
+    """The options for planning one state of a root module. Paths start at the repository root.
 
-    Paths are relative to the repository. A variant `is_guess` unless the team has written it down.
+    Attributes:
+        name: Distinguishes the variants of a directory, such as `prod`. Empty for the default one.
+        workspace: None if nothing selects one, so that Terraform uses `default`.
+        backend_values: Passed as `-backend-config=NAME=VALUE`.
+        values: Passed as `-var NAME=VALUE`.
+        is_guess: False if `discovery.stacks` or `atlantis.yaml` declares it. A guess without an
+            existing state is reported as Unknown, and not as a plan to create everything.
     """
 
     name: str = ""
     workspace: str | None = None
     var_files: tuple[str, ...] = ()
     backend_files: tuple[str, ...] = ()
-    backend_values: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    backend_values: Mapping[str, object] = field(default_factory=dict, hash=False)
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
     ambiguities: tuple[StackAmbiguity, ...] = ()
     is_guess: bool = True
@@ -47,12 +62,12 @@ class StackVariant:
         backend_values = repr(sorted(self.backend_values.items()))
         return self.workspace or DEFAULT_WORKSPACE, self.backend_files, backend_values
 
-    def add_ambiguity(self, ambiguity: str, keys: tuple[str, ...]) -> "StackVariant":
-        """Return the variant with one more ambiguity."""
-        return replace(self, ambiguities=(*self.ambiguities, StackAmbiguity(ambiguity, keys)))
+    def with_ambiguity(self, text: str, *, resolved_by: tuple[OptionName, ...]) -> "StackVariant":
+        """Return a copy with one more ambiguity."""
+        return replace(self, ambiguities=(*self.ambiguities, StackAmbiguity(text, resolved_by)))
 
-    def describe(self, directory: str) -> dict[str, Any]:
-        """Return the variant's part of a resource's config. Paths are relative to `directory`."""
+    def describe(self, directory: str) -> dict[str, object]:
+        """Return the options as an inventory resource's `config`, relative to `directory`."""
 
         def make_relative(paths: Sequence[str]) -> list[str]:
             return [posixpath.relpath(f"/{path}", f"/{directory}") for path in paths]
@@ -60,7 +75,7 @@ class StackVariant:
         return {
             "files": make_relative(self.var_files),
             "workspace": self.workspace,
-            # As a map, the variable `env` on its own would look like a secret reference.
+            # As a map, `{env: prod}` would be read as a reference to a secret.
             "vars": [f"{name}={value}" for name, value in self.values.items()],
             "backendFiles": make_relative(self.backend_files),
             "backendConfig": dict(self.backend_values),
@@ -69,11 +84,7 @@ class StackVariant:
 
 @dataclass(frozen=True, slots=True)
 class FoundStack:
-    """A variant of the root module or unit in `directory`, and the names of its target.
-
-    `names` has a resource only if the directory needs one to tell stacks apart, or its path has
-    one.
-    """
+    """A variant of the root module or Terragrunt unit in `directory`, with its names in reports."""
 
     directory: str
     names: PathNames
