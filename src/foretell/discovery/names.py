@@ -1,4 +1,11 @@
-"""Name deployments, environments and clusters after the repository's directories and files."""
+"""Derive the names of deployments, environments and clusters from paths.
+
+In `apps/web/overlays/prod/eu-1`, the deployment (the application) is `web`, the environment is
+`prod`, and the cluster is `eu-1`. Generic names such as `apps` are dropped.
+
+The environment is located first. It's the name after a directory such as `overlays`, or else a
+*stage*: a well-known environment name such as `dev`, `staging` or `prod`.
+"""
 
 import re
 from dataclasses import dataclass
@@ -8,20 +15,22 @@ from foretell.text.stages import STAGES
 
 _ENVIRONMENTS_DIRECTORY = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
 _STAGE = re.compile("|".join(STAGES))
+# `prod`, `prod-eu` or `dev-us-east-1`. Any suffix of up to four letters passes as a region.
 _STAGE_AND_REGION = re.compile(
     rf"({_STAGE.pattern})([-_.]([a-z]{{0,4}}|(north|south)(east|west)?|central|europe)\d*)*"
 )
+# A cloud region, such as `eu-west-1` or `eastus2`.
 _REGION = re.compile(r"(?=.*?(?:north|south|east|west|central))[a-z-]++\d")
 _GENERIC_DIRECTORY = re.compile(
     r"apps|base|charts?|components|deploy|helm|k8s|kubernetes|kustomize|manifests|flux-system"
 )
-_STACKS_DIRECTORIES = re.compile(
-    r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+"
-)
+_TERRAFORM_PREFIX = re.compile(r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+")
 _SHARED = re.compile(r"_?(bases?|common|components|defaults?|global|shared)")
 _EXTENSION = re.compile(r"\.ya?ml$")
 _VALUES_FILE = re.compile(r"values[-._](.+)|(.+)[-._]values")
 _MAX_NAME_LENGTH = 80
+_MAX_SLUG_LENGTH = 48
+"""Helm allows 53 characters, and a deployment 63. This leaves room for a suffix like `-helm`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,51 +43,78 @@ class PathNames:
 
 
 def read_names(path: str) -> PathNames:
-    """Split a path such as `web/overlays/prod/eu-1` into its names."""
+    """Return the names in the path of a Kubernetes directory or YAML file.
+
+    >>> read_names("web/overlays/prod/eu-1")
+    PathNames(deployment='web', environment='prod', cluster='eu-1')
+    >>> read_names("envs/staging/web.yaml")
+    PathNames(deployment='web', environment='staging', cluster='')
+    >>> read_names("clusters/prod/00")
+    PathNames(deployment='', environment='prod', cluster='prod-00')
+    """
     parts = _EXTENSION.sub("", path).split("/")
     position = _find_environment(parts, is_file=bool(_EXTENSION.search(path)))
     if position is None:
-        return PathNames(_join_specific(parts))
-    before, after = _join_specific(parts[:position]), _join_specific(parts[position + 1 :])
-    if before or not {"clusters", "overlays"}.isdisjoint(parts[:position]):
-        # A number alone doesn't say which cluster it is.
-        cluster = f"{parts[position]}-{after}" if after.isdigit() else after
-        return PathNames(before, parts[position], cluster)
-    return PathNames(after, parts[position])
+        return PathNames(deployment=_join_specific(parts))
+
+    parents = parts[:position]
+    environment = parts[position]
+    prefix = _join_specific(parents)
+    suffix = _join_specific(parts[position + 1 :])
+    is_suffix_a_cluster = prefix or "clusters" in parents or "overlays" in parents
+    if not is_suffix_a_cluster:
+        return PathNames(deployment=suffix, environment=environment)
+
+    # A number alone doesn't identify a cluster.
+    cluster = f"{environment}-{suffix}" if suffix.isdigit() else suffix
+    return PathNames(deployment=prefix, environment=environment, cluster=cluster)
 
 
 def read_unit_names(directory: str) -> PathNames:
-    """Split the path of a Terragrunt unit, such as `live/prod/eu-west-1/vpc`, into its names."""
+    """Return the names in the path of a Terragrunt unit, where the deployment comes last.
+
+    >>> read_unit_names("live/prod/eu-west-1/vpc")
+    PathNames(deployment='vpc', environment='prod', cluster='eu-west-1')
+    """
     parts = directory.split("/")
     position = _find_environment(parts, is_file=False)
     if position is None or position == len(parts) - 1:
         return read_names(directory)
+
     regions = [part for part in parts if _REGION.fullmatch(part)]
     names = [part for part in parts[position + 1 :] if part not in regions] or parts[-1:]
-    return PathNames("-".join(names), parts[position], "-".join(regions))
+    return PathNames("-".join(names), environment=parts[position], cluster="-".join(regions))
 
 
 def read_stack_names(directory: str) -> PathNames:
-    """Split the path of a root module, such as `live/dev/dns` or `dns/dev/eu`, into its names."""
-    path = _STACKS_DIRECTORIES.sub("", directory)
+    """Return the names in the path of a Terraform root module, without a prefix like `stacks/`.
+
+    >>> read_stack_names("stacks/queue/prod/eu")
+    PathNames(deployment='queue', environment='prod', cluster='eu')
+    """
+    path = _TERRAFORM_PREFIX.sub("", directory)
     names = read_names(path)
-    if path == directory or not (names.deployment or names.cluster):
-        return read_names(directory)
-    return (
-        read_unit_names(path) if _find_environment(path.split("/"), is_file=False) == 0 else names
-    )
+    if path == directory:
+        return names
+    if not names.deployment and not names.cluster:
+        return read_names(directory)  # in `terraform/qa`, the prefix is the only name available
+    if _find_environment(path.split("/"), is_file=False) == 0:
+        return read_unit_names(path)  # `infra/prod/eu-west-1/vpc` has Terragrunt's layout
+    return names
 
 
 def _find_environment(parts: list[str], *, is_file: bool) -> int | None:
     """Return the position of the name after a directory such as `overlays`, or of a stage."""
     for position, name in enumerate(parts[1:], 1):
-        is_listed = _ENVIRONMENTS_DIRECTORY.fullmatch(parts[position - 1])
-        if is_listed and not _ENVIRONMENTS_DIRECTORY.fullmatch(name):
+        follows_marker = _ENVIRONMENTS_DIRECTORY.fullmatch(parts[position - 1])
+        if follows_marker and not _ENVIRONMENTS_DIRECTORY.fullmatch(name):
             return position
+
     for position, name in reversed(list(enumerate(parts))):
         # `prod-eu` is an environment, but `test-job.yaml` and `dev-console` aren't.
         is_file_name = is_file and position == len(parts) - 1
-        if (_STAGE if is_file_name else _STAGE_AND_REGION).fullmatch(name):
+        pattern = _STAGE if is_file_name else _STAGE_AND_REGION
+        if pattern.fullmatch(name):
             return position
     return None
 
@@ -88,7 +124,7 @@ def _join_specific(parts: list[str]) -> str:
 
 
 def is_generic(name: str) -> bool:
-    """Return whether a directory's name, such as `deploy`, says nothing about what is in it."""
+    """Return whether a name, such as `deploy` or `helm-charts`, identifies no application."""
     if _ENVIRONMENTS_DIRECTORY.fullmatch(name) or _GENERIC_DIRECTORY.fullmatch(name):
         return True
     return all(_GENERIC_DIRECTORY.fullmatch(word) for word in re.split("[-_]", name))
@@ -97,7 +133,9 @@ def is_generic(name: str) -> bool:
 def read_values_environment(file: str) -> str:
     """Return the environment of a file such as `values-prod.yaml` or `envs/prod/web.yaml`."""
     match = _VALUES_FILE.fullmatch(_EXTENSION.sub("", file.rpartition("/")[2]))
-    return match[1] or match[2] if match else read_names(file).environment
+    if match:
+        return match[1] or match[2]
+    return read_names(file).environment
 
 
 def read_chart_name(directory: str) -> str:
@@ -116,18 +154,18 @@ def is_stage(name: str) -> bool:
 
 
 def is_shared(name: str) -> bool:
-    """Return whether a name is a usual one for what several environments use, such as `base`."""
+    """Return whether a name is typical of files that environments share, such as `base`."""
     return bool(_SHARED.fullmatch(name))
 
 
 def make_slug(name: str) -> str:
     """Return a name that is valid for a deployment and for a Helm release."""
-    # Helm allows 53 characters, and a slug 63. Leave room for the name of the agent.
-    return re.sub(r"[^a-z0-9]+", "-", name.lower())[:48].strip("-") or "app"
+    return re.sub(r"[^a-z0-9]+", "-", name.lower())[:_MAX_SLUG_LENGTH].strip("-") or "app"
 
 
 def shorten(name: str) -> str:
-    """Return a name that fits into an inventory. Different names stay different."""
+    """Make a long or blank name valid for an inventory. A hash keeps different names distinct."""
     if name.strip() and len(name) <= _MAX_NAME_LENGTH:
         return name
-    return f"{name[: _MAX_NAME_LENGTH - 9]}-{sha256(name.encode()).hexdigest()[:8]}"
+    suffix = f"-{sha256(name.encode()).hexdigest()[:8]}"
+    return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix

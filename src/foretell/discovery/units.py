@@ -1,8 +1,16 @@
-"""Find Terragrunt's units, and the modules that only they deploy."""
+"""Find Terragrunt's units (the directories that it deploys), and the modules that they use.
+
+    live/terragrunt.hcl             no unit: shared settings that others include
+    live/prod/vpc/terragrunt.hcl    a unit, with `source = "../../../aws//vpc"`
+    aws/vpc/main.tf                 a module, which is planned only through that unit
+
+Evaluating a unit is slow, and most units are the same in the base and head revisions. So a result
+is cached together with the files that it was computed from, and reused while those are unchanged.
+"""
 
 import posixpath
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 
@@ -11,14 +19,18 @@ from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
 from foretell.text.paths import join
 
-_BACKEND = re.compile(r'(?m)^[ \t]*+backend +"\w+" *+\{\s*+\w')
+# A backend block with settings. An empty `backend "s3" {}` is left for Terragrunt to fill in.
+_CONFIGURED_BACKEND = re.compile(r'(?m)^[ \t]*+backend +"\w+" *+\{\s*+\w')
 
 
 class TerragruntUnits:
-    """`revisions` has the positions of the revisions in which a directory is a unit.
+    """The units of all revisions.
 
-    `modules` are the directories that are a unit's source, or have a file of Terragrunt. `inputs`
-    has the files and directories that each unit reads.
+    Attributes:
+        revisions: For each unit's directory, the indexes of the revisions that deploy it.
+        modules: The directories that plain Terraform must not plan: those with a Terragrunt file,
+            and the sources of units, unless they configure a backend of their own.
+        inputs: The files and directories that each unit reads.
     """
 
     def __init__(self, files: RepositoryFiles, is_skipped: Callable[[str], bool]) -> None:
@@ -27,29 +39,26 @@ class TerragruntUnits:
         self.inputs: dict[str, set[str]] = {}
         paths = (path for path in files.files if posixpath.basename(path) in UNIT_FILES)
         directories = sorted({posixpath.dirname(path) for path in paths if not is_skipped(path)})
+
         for revision in files.revisions:
-            tree = _Tree(files, revision)
-            units = list(
-                filter(None, (_read_unit_once(tree, directory) for directory in directories))
-            )
-            # A root `terragrunt.hcl` is included, and a stack file's templates are its sources.
+            units = list(_read_units(files, revision, directories))
+            # These are shared files, and the templates that a `terragrunt.stack.hcl` instantiates.
             included = {path for unit in units for path in unit.includes}
             for unit in units:
-                self.modules.update(
-                    [unit.directory], (f for f in unit.sources if not _has_state(f, files))
-                )
-                is_included = not included.isdisjoint(
-                    (unit.directory, join(unit.directory, UNIT_FILE))
-                )
-                if not is_included and _has_code(unit, tree):
-                    self.revisions[unit.directory] = _list_revisions(unit.directory, files)
-                    inputs = self.inputs.setdefault(unit.directory, set())
-                    inputs |= unit.configs | unit.paths | unit.sources
+                directory = unit.directory
+                self.modules.add(directory)
+                self.modules.update(path for path in unit.sources if not _has_state(path, files))
+
+                is_included = directory in included or join(directory, UNIT_FILE) in included
+                if not is_included and _may_have_code(unit, files):
+                    self.revisions[directory] = _list_revisions(directory, files)
+                    inputs = self.inputs.setdefault(directory, set())
+                    inputs.update(unit.configs, unit.paths, unit.sources)
 
 
 @dataclass(frozen=True, slots=True)
-class _Tree:
-    """Implements `TextTree`, and keeps its answers."""
+class _CachingTree:
+    """Reads one revision, with a cache that all units share."""
 
     files: RepositoryFiles
     revision: RevisionTree
@@ -66,16 +75,16 @@ class _Tree:
         if directory not in self.listings:
             paths = self.files.list_files(directory)
             self.listings[directory] = [
-                x for x in paths if x in self.revision.files and x != directory
+                path for path in paths if path in self.revision.files and path != directory
             ]
         return self.listings[directory]
 
 
 @dataclass(slots=True)
-class _UnitInputs:
-    """Implements `TextTree` for one unit, and records what it reads."""
+class _RecordingTree:
+    """The file access for `read_unit`. It records all reads, to validate the cached unit later."""
 
-    tree: _Tree
+    tree: _CachingTree
     texts: dict[str, str | None] = field(default_factory=dict)
     listings: dict[str, Iterable[str]] = field(default_factory=dict)
 
@@ -85,32 +94,44 @@ class _UnitInputs:
     def list_files(self, directory: str) -> Iterable[str]:
         return self.listings.setdefault(directory, self.tree.list_files(directory))
 
-    def are_same_in(self, tree: _Tree) -> bool:
+    def are_same_in(self, tree: _CachingTree) -> bool:
         has_same_texts = all(tree.read_text(path) == text for path, text in self.texts.items())
         return has_same_texts and all(
             tree.list_files(directory) == files for directory, files in self.listings.items()
         )
 
 
+@dataclass(frozen=True, slots=True)
+class _CachedUnit:
+    unit: Unit | None  # None if the revision has no Terragrunt file in the directory
+    reads: _RecordingTree
+
+
 @lru_cache(maxsize=1)
-def _get_known_units(base: RevisionTree) -> dict[str, tuple[_UnitInputs, Unit | None]]:
-    """Return the units that were read since this base was opened, by directory."""
+def _get_unit_cache(base: RevisionTree) -> dict[str, _CachedUnit]:
+    """Return a mutable cache by directory. All discovery runs with this base get the same one."""
     return {}
 
 
-def _read_unit_once(tree: _Tree, directory: str) -> Unit | None:
-    """Return a unit. Evaluating one is slow, and most are the same in both revisions."""
-    known = _get_known_units(tree.files.revisions[0])
-    if directory not in known or not known[directory][0].are_same_in(tree):
-        inputs = _UnitInputs(tree)
-        known[directory] = inputs, read_unit(inputs, directory)
-    return known[directory][1]
+def _read_units(
+    files: RepositoryFiles, revision: RevisionTree, directories: Iterable[str]
+) -> Iterator[Unit]:
+    tree = _CachingTree(files, revision)
+    for directory in directories:
+        cache = _get_unit_cache(base=files.revisions[0])
+        cached = cache.get(directory)
+        if cached is None or not cached.reads.are_same_in(tree):
+            reads = _RecordingTree(tree)
+            cached = _CachedUnit(read_unit(reads, directory), reads)
+            cache[directory] = cached
+        if cached.unit is not None:
+            yield cached.unit
 
 
 def _list_revisions(directory: str, files: RepositoryFiles) -> set[int]:
-    """Return the revisions in which the directory is a stack.
+    """Return the indexes of the revisions that deploy a directory, with or without Terragrunt.
 
-    A directory that only becomes or stops being a unit is the same target, and isn't destroyed.
+    Deleting `vpc/terragrunt.hcl` doesn't destroy anything if `vpc/main.tf` has its own backend.
     """
     suffixes = (*UNIT_FILES, ".tf") if _has_state(directory, files) else UNIT_FILES
     paths = (path for path in files.list_children(directory) if path.endswith(suffixes))
@@ -120,15 +141,18 @@ def _list_revisions(directory: str, files: RepositoryFiles) -> set[int]:
 def _has_state(directory: str, files: RepositoryFiles) -> bool:
     """Return whether a module configures its own backend, and so is also applied on its own."""
     paths = (path for path in files.list_children(directory) if path.endswith(".tf"))
-    return any(_BACKEND.search(files.read(path)) for path in paths)
+    return any(_CONFIGURED_BACKEND.search(files.read(path)) for path in paths)
 
 
-def _has_code(unit: Unit, tree: _Tree) -> bool:
-    """Return whether there is something to deploy. A file that can't be read may have it."""
-    if unit.is_template:
+def _may_have_code(unit: Unit, files: RepositoryFiles) -> bool:
+    if unit.is_template:  # as with `source = values.source`, which a stack file fills in
         return False
-    if unit.problem or unit.includes or "" in unit.paths:
+
+    # The source may be set in an included file, or in one that couldn't be evaluated.
+    may_read_any_file = "" in unit.paths  # the repository root
+    if unit.problem or unit.includes or may_read_any_file:
         return True
-    names = tree.files.list_children(unit.directory)
+
+    names = files.list_children(unit.directory)
     has_module = any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
     return has_module or unit.has_remote_source or bool(unit.sources)

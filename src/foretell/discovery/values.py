@@ -1,9 +1,17 @@
-"""Guess the environments of a chart from its values files."""
+"""Guess the environments of a Helm chart from its values files.
+
+    charts/web/values.yaml            the defaults, which Helm loads by itself
+    charts/web/values-common.yaml     shared: loaded before the file of each environment
+    charts/web/values-dev.yaml        the environment `dev`
+    envs/prod/web.yaml                the environment `prod`
+
+`find_values_files` matches files to charts, and `EnvironmentFiles` groups one chart's files.
+"""
 
 import posixpath
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout, is_skipped
@@ -22,7 +30,9 @@ from foretell.text.paths import list_parents
 _STANDARD_CHART_FILE = re.compile(
     r"(templates|charts|ci|crds)/.*|(Chart|kustomization|values|requirements)\.ya?ml"
 )
-_NOT_AN_ENVIRONMENT = re.compile(r"|values|example|sample|schema|template")
+_NOT_AN_ENVIRONMENT = {"values", "example", "sample", "schema", "template"}
+_SAMPLE_SIZE = 2
+"""How many other files are read to confirm a convention such as `site: NAME`."""
 
 
 def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[str, list[str]]:
@@ -30,41 +40,52 @@ def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[s
     charts_by_name = defaultdict(list)
     for chart in charts:
         charts_by_name[read_chart_name(chart)].append(chart)
+
     files_by_chart: dict[str, list[str]] = {chart: [] for chart in charts}
     for file in layout.data_files:
         parent = layout.find_chart(file)
         if parent is not None:
-            owners = (
-                [parent] if parent in files_by_chart and _is_values_file_in(parent, file) else []
-            )
+            if parent in files_by_chart and _is_values_file_in(parent, file):
+                files_by_chart[parent].append(file)
         elif is_skipped(file) or any(map(layout.is_package, list_parents(file))):
-            continue
+            continue  # an example, or the input of a kustomization
         elif len(charts) == 1 and _may_be_for_only_chart(file, charts[0]):
-            owners = list(charts)
+            files_by_chart[charts[0]].append(file)
         else:
-            # `web/config/prod.yaml` is for the application, and `deploy/web/prod.yaml` for Helm.
-            names = set(posixpath.splitext(file)[0].split("/"))
-            is_for_helm = "values" in file or any(map(is_generic, names - {"apps"}))
-            owners = [
-                chart for name in names for chart in charts_by_name.get(name, ()) if is_for_helm
-            ]
-        for owner in owners:
-            files_by_chart[owner].append(file)
+            for chart in _find_named_charts(file, charts_by_name):
+                files_by_chart[chart].append(file)
     return files_by_chart
 
 
+def _find_named_charts(file: str, charts_by_name: Mapping[str, list[str]]) -> list[str]:
+    """Return the charts that a path names, such as `web` for `deploy/web/prod.yaml`."""
+    names = set(posixpath.splitext(file)[0].split("/"))
+    # Require a hint such as `deploy`: `apps/web/config/prod.yaml` is the application's own config.
+    if "values" not in file and not any(map(is_generic, names - {"apps"})):
+        return []
+    return [chart for name in names for chart in charts_by_name.get(name, ())]
+
+
 def _may_be_for_only_chart(file: str, chart: str) -> bool:
-    """The word in a name such as `expected_values.yml` counts only among deployment files."""
+    """Return whether a file looks like values. It needn't name the repository's only chart."""
     *directories, name = file.split("/")
     if name.startswith("values") or is_in_environments_directory(file):
         return True
-    is_near = directories[:1] in ([], chart.split("/")[:1]) or is_generic(directories[0])
-    return "values" in file and (
-        is_near or any("values" in directory for directory in directories[:2])
-    )
+    if "values" not in file:
+        return False
+
+    # Accept `prod-values.yaml`, `deploy/prod-values.yaml` and `ops/helm-values/prod.yaml`,
+    # but not `spec/expected_values.yml`.
+    if not directories:
+        return True
+    top_directory = directories[0]
+    if top_directory == chart.partition("/")[0] or is_generic(top_directory):
+        return True
+    return any("values" in directory for directory in directories[:2])
 
 
 def _is_values_file_in(chart: str, file: str) -> bool:
+    """Accept `values-prod.yaml` or `envs/prod.yaml` in a chart, but not `ci/test-values.yaml`."""
     path = file.removeprefix(f"{chart}/")
     if _STANDARD_CHART_FILE.fullmatch(path) or is_skipped(path):
         return False
@@ -72,88 +93,103 @@ def _is_values_file_in(chart: str, file: str) -> bool:
 
 
 class EnvironmentFiles:
-    """The values files of the chart `owner`, by environment."""
+    """The values files of one chart, by environment.
 
-    def __init__(
-        self,
-        files: RepositoryFiles,
-        owner: str,
-        candidates: Sequence[str],
-    ) -> None:
-        self._files, self._owner = files, owner
-        self._candidates = candidates
-        names = {file: self._read_name(file) for file in candidates}
-        names = {
-            file: name for file, name in names.items() if not _NOT_AN_ENVIRONMENT.fullmatch(name)
-        }
-        # If an environment has several files, use the one that is named like those of the others.
-        patterns = {file: file.rpartition(name)[::2] for file, name in names.items()}
-        counts = Counter(patterns.values())
-        ranked = sorted(names, key=lambda file: (-counts[patterns[file]], "values" not in file))
-        self._names = {file: names[file] for file in ranked}
-        self.ambiguities: list[Ambiguity] = []
-        self._layers = [file for file in ranked if self._is_layer(file)]
-        self._layers.sort(key=lambda file: (not is_shared(names[file]), names[file]))
-        self.ambiguities += self._ask_about_other_files()
+    Attributes:
+        ambiguities: Questions for the user, about the files whose role is only a guess.
+    """
 
-    def _read_name(self, file: str) -> str:
-        name = read_values_environment(file.removeprefix(f"{self._owner}/"))
-        stem = posixpath.splitext(posixpath.basename(file))[0]
-        return name or (stem if is_shared(stem) else "")
-
-    def _is_layer(self, file: str) -> bool:
-        """Return whether other environments load this file before their own. Asks if unsure."""
-        name = self._names[file]
-        others = sorted({other for other in self._names.values() if _may_load(other, name)})
-        if not others or self._names_itself_like_the_others(file):
-            return False
-        # `base` is also a name for a site, but hardly next to `staging` and `prod`.
-        guess = is_shared(name) and (name != "base" or any(map(is_stage, others)))
-        text = (
-            f"Do other environments of {self._owner or 'the chart'}, such as {others[0]}, also "
-            f"load {file}? The guess is {'yes' if guess else 'no'}."
-        )
-        self.ambiguities.append(Ambiguity(text, (file,), source=self._owner))
-        return guess
-
-    def _names_itself_like_the_others(self, file: str) -> bool:
-        """Return whether each file has its own name as a value, as in `site: base`."""
-        others = [other for other, name in self._names.items() if not is_shared(name)]
-        return all(
-            self._names[path] in find_words(self._files.read(path)) for path in (file, *others[:2])
-        )
-
-    def _ask_about_other_files(self) -> Iterator[Ambiguity]:
-        used = {
-            file
-            for revision in self._files.revisions
-            for files in self.list_files(revision).values()
-            for file in files
-        }
-        owner = self._owner or "the chart"
-        for file in self._candidates:
-            if file not in used:
-                text = f"Do you deploy {owner} with {file}? The guess is no."
-                yield Ambiguity(text, (file,), source=self._owner)
-            elif not self._is_clearly_related(file):
-                text = f"Does {file} have values for {owner}? The guess is yes."
-                yield Ambiguity(text, (file,), source=self._owner)
-
-    def _is_clearly_related(self, file: str) -> bool:
-        is_inside = file.startswith(f"{self._owner}/")
-        return is_inside or "values" in file or read_chart_name(self._owner) in file.split("/")
+    def __init__(self, files: RepositoryFiles, chart: str, candidates: Sequence[str]) -> None:
+        self._chart = chart
+        self._names = _name_files(chart, candidates)
+        self._shared_files, sharing_ambiguities = _guess_shared_files(files, chart, self._names)
+        self.ambiguities = [*sharing_ambiguities, *self._list_usage_ambiguities(files, candidates)]
 
     def list_files(self, revision: RevisionTree) -> dict[str, tuple[str, ...]]:
         """Return the files that each environment loads in a revision, in order."""
-        layers = [file for file in self._layers if file in revision.files]
+        shared = [file for file in self._shared_files if file in revision.files]
         files_by_environment: dict[str, tuple[str, ...]] = {}
         for file, name in self._names.items():
-            if file in revision.files and not (file in layers and is_shared(name)):
-                shared = (layer for layer in layers if _may_load(name, self._names[layer]))
-                files_by_environment.setdefault(name, (*shared, file))
+            if file in revision.files and file not in shared:
+                loaded_first = [other for other in shared if self._names[other] != name]
+                files_by_environment.setdefault(name, (*loaded_first, file))
         return files_by_environment
 
+    def _list_usage_ambiguities(
+        self, files: RepositoryFiles, candidates: Sequence[str]
+    ) -> Iterator[Ambiguity]:
+        """Yield a question for each unused file, and each used file that may be unrelated."""
+        used: set[str] = set()
+        for revision in files.revisions:
+            used.update(*self.list_files(revision).values())
 
-def _may_load(environment: str, name: str) -> bool:
-    """Return whether an environment may load the file of `name`, as `prod-eu` may load `prod`."""
-    return environment != name and (is_shared(name) or environment.startswith(f"{name}-"))
+        title = self._chart or "the chart"
+        for file in candidates:
+            if file not in used:
+                text = f"Do you deploy {title} with {file}? The guess is no."
+                yield Ambiguity(text, (file,), source=self._chart)
+            elif not self._is_clearly_related(file):  # such as `envs/prod.yaml`
+                text = f"Does {file} have values for {title}? The guess is yes."
+                yield Ambiguity(text, (file,), source=self._chart)
+
+    def _is_clearly_related(self, file: str) -> bool:
+        is_inside = file.startswith(f"{self._chart}/")
+        return is_inside or "values" in file or read_chart_name(self._chart) in file.split("/")
+
+
+def _name_files(chart: str, candidates: Sequence[str]) -> dict[str, str]:
+    """Map files to names such as `prod` or `common`. For each name, the best file comes first."""
+    names = {}
+    for file in candidates:
+        name = read_values_environment(file.removeprefix(f"{chart}/"))
+        stem = posixpath.splitext(posixpath.basename(file))[0]
+        if not name and is_shared(stem):
+            name = stem
+        if name and name not in _NOT_AN_ENVIRONMENT:
+            names[file] = name
+
+    # Prefer the most common naming pattern: next to `envs/dev/web.yaml`, `envs/prod/web.yaml`
+    # wins over `envs/prod/secrets.yaml`. In a tie, prefer a path that contains `values`.
+    patterns = {}
+    for file, name in names.items():
+        prefix, _, suffix = file.rpartition(name)
+        patterns[file] = (prefix, suffix)
+    counts = Counter(patterns.values())
+    ranked = sorted(names, key=lambda file: (-counts[patterns[file]], "values" not in file))
+    return {file: names[file] for file in ranked}
+
+
+def _guess_shared_files(
+    files: RepositoryFiles, chart: str, names: Mapping[str, str]
+) -> tuple[list[str], list[Ambiguity]]:
+    """Return the files that environments load before their own, and a question for each guess.
+
+    `values-common.yaml` is guessed to be shared. `prod-eu` might load `values-prod.yaml` too, but
+    the guess is that it doesn't.
+    """
+    sample = [file for file, name in names.items() if not is_shared(name)][:_SAMPLE_SIZE]
+    shared = []
+    ambiguities = []
+    for file, name in names.items():
+        possible_users = set(names.values()) - {name}
+        if not is_shared(name):
+            possible_users = {other for other in possible_users if other.startswith(f"{name}-")}
+        if not possible_users:
+            continue
+
+        # If `values-base.yaml` has `site: base`, just as `values-dev.yaml` has `site: dev`,
+        # it's an ordinary environment.
+        if all(names[path] in find_words(files.read(path)) for path in (file, *sample)):
+            continue
+
+        # `base` can be a site next to `harbor` and `summit`, but hardly next to `dev` and `prod`.
+        is_site = name == "base" and not any(map(is_stage, possible_users))
+        is_loaded = is_shared(name) and not is_site
+        if is_loaded:
+            shared.append(file)
+        text = (
+            f"Do other environments of {chart or 'the chart'}, such as {min(possible_users)}, also "
+            f"load {file}? The guess is {'yes' if is_loaded else 'no'}."
+        )
+        ambiguities.append(Ambiguity(text, (file,), source=chart))
+    return sorted(shared, key=lambda file: names[file]), ambiguities
