@@ -1,10 +1,20 @@
-"""Find the URLs by which Flux and Argo CD objects refer to the repository that they're in."""
+"""Find the URLs by which Flux and Argo CD objects refer to the repository that contains them.
+
+After a rename, or in a mirror, those URLs differ from the git remote:
+
+    git remote:     https://git.example.com/acme/fleet
+    Application:    {repoURL: https://git.example.com/acme/old-name, path: apps/web}
+
+If `apps/web` has manifests here, `old-name` is assumed to be an *alias* of this repository. Only
+objects in the base revision can introduce an alias. Otherwise, a pull request could pass off any
+repository as this one.
+"""
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from itertools import starmap
+from typing import NamedTuple
 
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import (
@@ -19,113 +29,154 @@ from foretell.text.urls import Url
 
 FLUX_SYSTEM = "flux-system"
 """The name that `flux bootstrap` gives to the source and the Kustomization of a cluster."""
-_MANIFESTS = (".yaml", ".yml", ".json", ".jsonnet")
+_MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
 _URL_KEYS = r"(?i:\w*(?:repo|repo_?url)|url)"
+"""Keys in Helm values, such as `url`, `gitRepo` and `repoURL`."""
+_MIN_LOCAL_SHARE = 0.5
+"""A URL can be an alias if this share of the objects that use it find their manifests here."""
+
+
+class _ObjectInFile(NamedTuple):
+    file: str
+    obj: GitOpsObject
 
 
 class RepositoryAliases:
-    """The URLs of the repository whose remote is `origin`.
+    """The URLs of the repository whose git remote is `origin`.
 
-    `urls` are certain. After a rename, or in a mirror, objects use other URLs. Each of those is
-    `assumed` if it follows a branch, and its paths hold manifests here that no certain URL deploys.
-    Only the base revision counts for that, or a change could pass off any repository as this one.
+    Attributes:
+        urls: The certain aliases: `discovery.repoAliases`, the remote, and Flux's bootstrap URL.
+            The setting can also name a Flux source, as `GitRepository/NAME`.
+        assumed: The aliases that are only guessed from matching paths.
     """
 
     def __init__(self, layout: RepositoryLayout, origin: str, settings: DiscoveryModel) -> None:
-        self._layout, self._base = layout, layout.files.revisions[0]
-        self._urls_by_source: dict[str, list[str]] = defaultdict(list)
-        for file, items in layout.gitops_objects.items():
-            for item in items:
-                if item.kind == "GitRepository" and not is_skipped(file):
-                    self._urls_by_source[item.name] += item.urls
-        self.urls = [str(url) for url in map(parse_url, (*settings.repo_aliases, origin)) if url]
-        self.assumed: list[str] = []
-        self._add_guessed_urls(settings)
-        self.urls += (name for name in settings.repo_aliases if name.startswith("GitRepository/"))
+        self._urls_by_source = _index_git_repositories(
+            obj
+            for file, objects in layout.gitops_objects.items()
+            if not is_skipped(file)
+            for obj in objects
+        )
+        certain = [str(url) for url in _parse_urls((*settings.repo_aliases, origin))]
+        base_objects = list(_list_unpinned_base_objects(layout))
 
-    def _add_guessed_urls(self, settings: DiscoveryModel) -> None:
         candidates = {}
-        for url, users in self._find_users().items():
-            is_other = any(is_same_repository(url, other) for other in settings.allowed_sources)
-            if not is_other and 2 * sum(starmap(self._has_manifests, users)) >= len(users):
-                candidates[url] = [item for _, item in users]
+        for url, users in _group_by_unknown_url(layout, base_objects, certain).items():
+            is_external = _matches(url, settings.allowed_sources)
+            if not is_external and _have_local_manifests(layout, users):
+                candidates[url] = [user.obj for user in users]
 
-        # `flux bootstrap` commits that source to the very repository that it names.
-        for url, items in candidates.items():
-            if any(item.source == FLUX_SYSTEM for item in items) and not self._is_alias(url):
-                self.urls.append(str(url))
+        # `flux bootstrap` commits the source `flux-system` to the repository that it points to.
+        for url, objects in candidates.items():
+            if any(obj.source == FLUX_SYSTEM for obj in objects) and not _matches(url, certain):
+                certain.append(str(url))
 
-        # Two repositories often have the same layout. If this one deploys a path under its own URL,
-        # another URL for the same path most likely is the other repository.
-        own_items = (item for _, item in self._list_base_objects() if self._uses_alias(item))
-        own_paths = self._find_paths(own_items) if candidates else set()
-        for url, items in candidates.items():
-            if not self._is_alias(url) and own_paths.isdisjoint(self._find_paths(items)):
+        # Two repositories often have the same layout. If `apps/web` is already deployed from a
+        # certain alias, another URL with `apps/web` most likely is a different repository.
+        local_objects = (obj for _, obj in base_objects if self._uses_alias(obj, certain))
+        local_paths = _find_paths(layout, local_objects) if candidates else set()
+        self.assumed: list[str] = []
+        for url, objects in candidates.items():
+            is_known = _matches(url, (*certain, *self.assumed))
+            if not is_known and local_paths.isdisjoint(_find_paths(layout, objects)):
                 self.assumed.append(str(url))
 
-    def _uses_alias(self, item: GitOpsObject) -> bool:
-        urls = filter(None, map(parse_url, self._list_urls(item)))
-        return item.source == FLUX_SYSTEM or any(map(self._is_alias, urls))
+        source_names = [name for name in settings.repo_aliases if name.startswith("GitRepository/")]
+        self.urls = certain + source_names
 
-    def _find_paths(self, items: Iterable[GitOpsObject]) -> set[str]:
-        """Return the existing paths that the objects deploy, except for the root directory."""
-        patterns = {pattern for item in items for pattern in item.paths}
-        return {path for pattern in patterns for path in self._layout.files.find(pattern)} - {""}
-
-    def _find_users(self) -> dict[Url, list[tuple[str, GitOpsObject]]]:
-        """Return the objects of the base that follow a branch, with their files, by URL."""
-        objects = list(self._list_base_objects())
-        urls_by_source = defaultdict[str, list[str]](list)
-        for _, item in objects:
-            if item.kind == "GitRepository":
-                urls_by_source[item.name] += item.urls
-        users = defaultdict(list)
-        list_urls_in_values = cache(self._list_urls_in_values)
-        for file, item in objects:
-            texts: Sequence[str] = urls_by_source[item.source] if item.source else item.urls
-            chart = self._layout.find_chart(file)
-            if chart is not None and any("*" in text for text in texts):
-                texts = list_urls_in_values(chart)
-            urls = list(filter(None, map(parse_url, texts)))
-            if urls and item.kind != "GitRepository" and not any(map(self._is_alias, urls)):
-                # An Application with several sources also names the repository of its chart.
-                users[max(urls, key=_rank_as_git)].append((file, item))
-        return users
-
-    def _list_base_objects(self) -> Iterator[tuple[str, GitOpsObject]]:
-        for file, items in self._layout.gitops_objects.items():
-            if is_skipped(file):
-                continue
-            own: Iterable[GitOpsObject] = items
-            if self._layout.files.has_changed(file):
-                own = find_gitops_objects(convert_json_documents(self._read_base(file)))
-            yield from ((file, item) for item in own if not item.is_pinned)
-
-    def _has_manifests(self, file: str, item: GitOpsObject) -> bool:
-        """The top directory doesn't count, because every repository has one."""
-        paths = self._layout.find_deployed_paths(file, item) - {""}
-        names = (name for path in paths for name in self._layout.files.list_files(path))
-        return any(name in self._base.files and name.endswith(_MANIFESTS) for name in names)
-
-    def _read_base(self, file: str) -> str:
-        return (self._base.read(file) or b"").decode(errors="replace")
-
-    def _list_urls_in_values(self, chart: str) -> list[str]:
-        texts = map(self._read_base, self._layout.files.find(posixpath.join(chart, "values*.y*ml")))
-        return [url for text in texts for url in find_values(_URL_KEYS, text)]
-
-    def _list_urls(self, item: GitOpsObject) -> Sequence[str]:
-        if item.kind == "GitRepository":
-            return ()
-        return self._urls_by_source.get(item.source, ()) if item.source else item.urls
-
-    def _is_alias(self, url: Url) -> bool:
-        return any(is_same_repository(url, alias) for alias in (*self.urls, *self.assumed))
-
-    def may_use_this_repository(self, item: GitOpsObject) -> bool:
+    def may_use_this_repository(self, obj: GitOpsObject) -> bool:
         """Return False only if all of the object's URLs are known to be other repositories."""
-        urls = list(map(parse_url, self._list_urls(item)))
-        return not urls or any(url is None or self._is_alias(url) for url in urls)
+        aliases = (*self.urls, *self.assumed)
+        urls = [parse_url(text) for text in _list_source_urls(obj, self._urls_by_source)]
+        return not urls or any(url is None or _matches(url, aliases) for url in urls)
+
+    def _uses_alias(self, obj: GitOpsObject, aliases: Sequence[str]) -> bool:
+        if obj.source == FLUX_SYSTEM:
+            return True
+        urls = _parse_urls(_list_source_urls(obj, self._urls_by_source))
+        return any(_matches(url, aliases) for url in urls)
+
+
+def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInFile]:
+    """Yield the objects of the base revision, except those that name a tag or a commit."""
+    for file, objects in layout.gitops_objects.items():
+        if is_skipped(file):
+            continue
+        base_objects: Iterable[GitOpsObject] = objects
+        if layout.files.has_changed(file):  # then `objects` mixes both revisions
+            base_objects = find_gitops_objects(convert_json_documents(_read_base(layout, file)))
+        yield from (_ObjectInFile(file, obj) for obj in base_objects if not obj.is_pinned)
+
+
+def _group_by_unknown_url(
+    layout: RepositoryLayout, objects: Sequence[_ObjectInFile], aliases: Sequence[str]
+) -> dict[Url, list[_ObjectInFile]]:
+    """Group the objects that use none of `aliases` by the URL that they deploy from."""
+
+    @cache
+    def list_urls_in_values(chart: str) -> list[str]:
+        paths = layout.files.find(posixpath.join(chart, "values*.y*ml"))
+        return [url for path in paths for url in find_values(_URL_KEYS, _read_base(layout, path))]
+
+    urls_by_source = _index_git_repositories(obj for _, obj in objects)
+    groups = defaultdict(list)
+    for file, obj in objects:
+        texts = _list_source_urls(obj, urls_by_source)
+        # In a chart, `repoURL: {{ .Values.repoUrl }}` was read as `*`.
+        chart = layout.find_chart(file)
+        if chart is not None and any("*" in text for text in texts):
+            texts = list_urls_in_values(chart)
+
+        urls = _parse_urls(texts)
+        if urls and not any(_matches(url, aliases) for url in urls):
+            # An Application with several sources can also name a Helm repository.
+            groups[max(urls, key=_rank_as_git)].append(_ObjectInFile(file, obj))
+    return groups
+
+
+def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInFile]) -> bool:
+    """Return whether enough of the objects point to manifests that the base revision has."""
+    base = layout.files.revisions[0]
+    local_count = 0
+    for file, obj in objects:
+        paths = layout.find_deployed_paths(file, obj) - {""}  # every repository has a root
+        names = (name for path in paths for name in layout.files.list_files(path))
+        if any(name in base.files and name.endswith(_MANIFEST_SUFFIXES) for name in names):
+            local_count += 1
+    return local_count >= _MIN_LOCAL_SHARE * len(objects)
+
+
+def _find_paths(layout: RepositoryLayout, objects: Iterable[GitOpsObject]) -> set[str]:
+    """Return the existing paths that the objects name, except for the repository root."""
+    patterns = {pattern for obj in objects for pattern in obj.paths}
+    return {path for pattern in patterns for path in layout.files.find(pattern)} - {""}
+
+
+def _index_git_repositories(objects: Iterable[GitOpsObject]) -> dict[str, list[str]]:
+    urls_by_name: dict[str, list[str]] = defaultdict(list)
+    for obj in objects:
+        if obj.kind == "GitRepository":
+            urls_by_name[obj.name] += obj.urls
+    return urls_by_name
+
+
+def _list_source_urls(obj: GitOpsObject, urls_by_source: Mapping[str, list[str]]) -> Sequence[str]:
+    """Return the URLs behind a Flux object's `sourceRef`, or an Argo CD object's `repoURL`s."""
+    if obj.kind == "GitRepository":
+        return ()  # it deploys nothing itself
+    return urls_by_source.get(obj.source, ()) if obj.source else obj.urls
+
+
+def _read_base(layout: RepositoryLayout, file: str) -> str:
+    return (layout.files.revisions[0].read(file) or b"").decode(errors="replace")
+
+
+def _matches(url: Url, others: Iterable[str]) -> bool:
+    return any(is_same_repository(url, other) for other in others)
+
+
+def _parse_urls(texts: Iterable[str]) -> list[Url]:
+    return [url for url in map(parse_url, texts) if url]
 
 
 def parse_url(text: str) -> Url | None:
@@ -134,9 +185,10 @@ def parse_url(text: str) -> Url | None:
     if url is None:
         return None
     user = url.user if url.scheme == "ssh" else ""
-    return Url(url.scheme, url.host, url.path.partition("?")[0], url.port, user)
+    return Url(url.scheme, url.host, url.path.partition("?")[0], port=url.port, user=user)
 
 
 def _rank_as_git(url: Url) -> tuple[bool, bool]:
+    """Rank `host/acme/fleet.git` over `host/acme/fleet`, and that over `host/charts`."""
     has_owner_and_name = "/" in url.repository and url.scheme != "oci"
     return url.scheme == "ssh" or url.path.endswith(".git"), has_owner_and_name

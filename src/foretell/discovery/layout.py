@@ -1,7 +1,19 @@
-"""Sort a repository's files by what they are, and find out which refers to which."""
+"""Classify a repository's files, and resolve the direct references between them.
+
+    charts/web/Chart.yaml           chart
+    apps/web/kustomization.yaml     kustomization
+    argocd/web.yaml                 manifest, with a GitOps object (an Application)
+    envs/prod.yaml                  data file: no `apiVersion`, so possibly Helm values
+    jobs/backup.jsonnet             program
+    infra/main.tf                   Terraform root module
+
+The base and head revisions are read as one tree, so a file has the same role in both (ADR 25).
+Paths are relative to the repository root, which is "".
+"""
 
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from functools import cached_property, lru_cache
 
@@ -10,7 +22,7 @@ from foretell.discovery.references import (
     GitOpsObject,
     convert_json_documents,
     find_gitops_objects,
-    find_included_paths,
+    find_kustomization_paths,
     find_values,
     find_words,
     has_field,
@@ -30,83 +42,100 @@ _SKIPPED_PATH = re.compile(
     re.IGNORECASE,
 )
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
+# Files such as `skaffold.yaml` have an `apiVersion`, but are never applied to a cluster.
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
 _METADATA = re.compile(r"(?m)^(metadata|items):")
+# A line that starts with a Go or Jinja template tag.
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
+
+_RevisionsByPath = dict[str, set[int]]
+"""For each included path, the indexes of the revisions in which it's included."""
 
 
 @lru_cache(maxsize=1)
 def read_layout(files: RepositoryFiles) -> "RepositoryLayout":
-    """Return the layout of these files. Discovery and the fallback renderer share it."""
+    """Return the layout of these files. It's cached, because a plan needs it several times."""
     return RepositoryLayout(files)
 
 
 class RepositoryLayout:
     """The charts, kustomizations and other deployment files of all revisions.
 
-    `manifests` are files with Kubernetes objects outside of charts and kustomizations, and
-    `data_files` are YAML files without such objects. `gitops_objects` maps a file to what it
-    deploys. `root_modules` are Terraform directories.
+    Attributes:
+        charts: The text of Chart.yaml, by directory.
+        kustomizations: The path of the kustomization file, by directory.
+        components: The kustomization directories with `kind: Component`.
+        programs: Entry points of other renderers, such as Jsonnet, with the files that each reads.
+        manifests: Files with Kubernetes objects, outside of charts and kustomizations.
+        data_files: YAML files without an `apiVersion`, except helmfiles.
+        gitops_objects: The Flux and Argo CD objects, by file.
+        cluster_secrets: Files with a Secret that registers a cluster with Argo CD.
     """
 
     def __init__(self, files: RepositoryFiles) -> None:
         self.files = files
-        self.charts: dict[str, str] = {}
-        """The text of Chart.yaml, by directory."""
-        self.kustomizations: dict[str, str] = {}
-        """The path of the kustomization file, by directory."""
-        self.manifests: list[str] = []
-        self.data_files: list[str] = []
-        self.gitops_objects: dict[str, list[GitOpsObject]] = {}
         self.helmfiles = Helmfiles(files, is_skipped)
         self.units = TerragruntUnits(files, is_skipped)
-        self.root_modules: set[str] = set()
-        self.components: set[str] = set()
-        self.cluster_secrets: set[str] = set()
-        self._included: dict[str, dict[str, set[int]]] = {}
-        self._mentioned_directories: dict[str, set[str]] = {}
         paths = sorted(files.files)
+        self.root_modules = {
+            posixpath.dirname(path) for path in paths if marks_root_module(path, files.read)
+        }
+
+        # First pass: charts and kustomizations, which determine the role of the files in them.
+        self.charts: dict[str, str] = {}
+        self.kustomizations: dict[str, str] = {}
+        self.components: set[str] = set()
+        self._includes: dict[str, _RevisionsByPath] = {}  # by kustomization directory
         for path in paths:
             directory, _, name = path.rpartition("/")
             if name == "Chart.yaml":
                 self.charts[directory] = files.read(path)
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(directory, path)
+
+        # Second pass: individual files.
         self.programs = self._find_programs(paths)
-        """The sources that other renderers recognize, each with the files that it reads."""
+        self.manifests: list[str] = []
+        self.data_files: list[str] = []
+        self.gitops_objects: dict[str, list[GitOpsObject]] = {}
+        self.cluster_secrets: set[str] = set()
+        for path in self.programs:
+            if objects := list(find_gitops_objects(files.read(path))):
+                self.gitops_objects[path] = objects
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
                 self._add_yaml_file(path)
-            elif marks_root_module(path, files.read):
-                self.root_modules.add(posixpath.dirname(path))
+
+        self._mentioned_directories: dict[str, set[str]] = {}  # a cache, by file
+
+    def _add_kustomization(self, directory: str, file: str) -> None:
+        self.kustomizations[directory] = file
+        includes = self._includes.setdefault(directory, {})
+
+        # Search an unchanged file only once.
+        revisions_by_content = defaultdict(set)
+        for index, revision in enumerate(self.files.revisions):
+            revisions_by_content[revision.read(file) or b""].add(index)
+
+        for content, revisions in revisions_by_content.items():
+            text = content.decode(errors="replace")
+            if has_field(text, "kind", "Component"):
+                self.components.add(directory)
+            for name in find_kustomization_paths(text):
+                path = join(directory, name)
+                if path in self.files.paths and path != directory:
+                    includes.setdefault(path, set()).update(revisions)
 
     def _find_programs(self, paths: Sequence[str]) -> dict[str, Set[str]]:
         programs: dict[str, Set[str]] = {}
         for renderer in list_file_renderers():
-            claimed = filter(renderer.claims, paths)
-            own = [x for x in claimed if not is_skipped(x) and self.find_chart(x) is None]
-            programs |= renderer.recognize(self.files, own)
-        for path in programs:
-            if objects := list(find_gitops_objects(self.files.read(path))):
-                self.gitops_objects[path] = objects
+            candidates = [
+                path
+                for path in paths
+                if renderer.claims(path) and not is_skipped(path) and self.find_chart(path) is None
+            ]
+            programs |= renderer.recognize(self.files, candidates)
         return programs
-
-    def _add_kustomization(self, directory: str, file: str) -> None:
-        self.kustomizations[directory] = file
-        revisions_by_path = self._included.setdefault(directory, {})
-        paths_by_content: dict[bytes, list[str]] = {}
-        for position, revision in enumerate(self.files.revisions):
-            content = revision.read(file) or b""
-            if content not in paths_by_content:
-                text = content.decode(errors="replace")
-                paths_by_content[content] = [
-                    join(directory, name) for name in find_included_paths(text)
-                ]
-                if has_field(text, "kind", "Component"):
-                    self.components.add(directory)
-            for path in paths_by_content[content]:
-                if path in self.files.paths and path != directory:
-                    revisions_by_path.setdefault(path, set()).add(position)
 
     def _add_yaml_file(self, path: str) -> None:
         text = convert_json_documents(self.files.read(path))
@@ -116,15 +145,15 @@ class RepositoryLayout:
             self.cluster_secrets.add(path)
         if path in self.helmfiles.paths or not path.endswith(_YAML):
             return
-        if not (api_version := _API_VERSION.search(text)):
+
+        api_version = _API_VERSION.search(text)
+        if not api_version:
             self.data_files.append(path)
-        elif (
-            not any(self.is_package(directory) for directory in list_parents(path))
-            and not _NOT_KUBERNETES.match(api_version[1])
-            and _METADATA.search(text)
-            and not _TEMPLATE_LINE.search(text)
-            and not ("templates/" in path and "{{" in text)
-        ):
+            return
+        if any(map(self.is_package, list_parents(path))) or _NOT_KUBERNETES.match(api_version[1]):
+            return
+        is_template = _TEMPLATE_LINE.search(text) or ("templates/" in path and "{{" in text)
+        if _METADATA.search(text) and not is_template:
             self.manifests.append(path)
 
     def is_package(self, directory: str) -> bool:
@@ -133,34 +162,38 @@ class RepositoryLayout:
 
     def find_chart(self, path: str) -> str | None:
         """Return the innermost chart that contains a path."""
-        return next(
-            (directory for directory in list_parents(path) if directory in self.charts), None
-        )
+        return next((parent for parent in list_parents(path) if parent in self.charts), None)
 
     def find_deployed_paths(
-        self, file: str, item: GitOpsObject, values_files: Sequence[str] = ()
+        self, file: str, obj: GitOpsObject, values_files: Sequence[str] = ()
     ) -> set[str]:
         """Return the existing paths that an object in `file` may deploy.
 
-        If a template computes its path, that is every directory which the file, the values in its
-        chart or `values_files` mention.
+        If `file` is a chart's template, `values_files` are additional values for that chart.
         """
         files = self.files
-        paths = {path for name in item.paths for path in files.find(name)}
-        paths -= {path for name in item.excluded for path in files.find(name)} - {*item.paths}
-        for name in item.other_paths:
-            # A pattern such as `*/*` also matches other clusters, which can't be meant.
-            paths.update(x for x in files.find(name) if "*" not in name or x in self._side_inputs)
-        if item.has_computed_path:
+        paths = {path for pattern in obj.paths for path in files.find(pattern)}
+        excluded = {path for pattern in obj.excluded for path in files.find(pattern)}
+        paths -= excluded.difference(obj.paths)  # exclusions only apply to wildcard matches
+
+        # The values file `live/{{name}}/{{file}}` must not match the manifests of other clusters.
+        for pattern in obj.values_and_components:
+            for path in files.find(pattern):
+                if "*" not in pattern or path in self._data_files_and_components:
+                    paths.add(path)
+
+        # `path: {{ .path }}` can be any directory that the file or its chart's values mention.
+        if obj.has_computed_path:
             chart = self.find_chart(file)
-            own_values = [] if chart is None else files.find(join(chart, "values*.y*ml"))
-            for source in {file, *own_values, *values_files}:
+            chart_values = [] if chart is None else files.find(join(chart, "values*.y*ml"))
+            for source in {file, *chart_values, *values_files}:
                 paths |= self._find_mentioned_directories(source)
-        return {path for path in paths if path or self.is_package(path)}
+
+        # `path: .` counts only if the repository root is a chart or a kustomization.
+        return paths if self.is_package("") else paths - {""}
 
     @cached_property
-    def _side_inputs(self) -> set[str]:
-        """The paths that can be values files or components."""
+    def _data_files_and_components(self) -> set[str]:
         return {*self.data_files, *self.components}
 
     def _find_mentioned_directories(self, file: str) -> set[str]:
@@ -171,10 +204,10 @@ class RepositoryLayout:
         return self._mentioned_directories[file]
 
     def list_parts(self, path: str) -> Iterator[str]:
-        """Yield the files and directories that are rendered as a part of this directory."""
+        """Yield the files and directories that rendering this path reads directly."""
         if path in self.kustomizations:
             yield self.kustomizations[path]
-            yield from self._included[path]
+            yield from self._includes[path]
         elif path in self.charts:
             yield from self.files.find(join(path, "templates"))
             yield from self._list_local_dependencies(path)
@@ -187,31 +220,38 @@ class RepositoryLayout:
                 yield from self.files.find(join(chart, url.removeprefix("file://")))
 
     def _is_tanka_chart(self, chart: str) -> bool:
+        """Return whether Tanka has vendored a chart, for use by its Jsonnet programs."""
         files = self.files.files
         return any(join(directory, "chartfile.yaml") in files for directory in list_parents(chart))
 
     def find_included_paths(self) -> set[str]:
-        """Return the bases, patches, chart dependencies and files that programs import.
-
-        A kustomization that stands on its own in one revision isn't among them. Otherwise, a new
-        overlay on top of it would hide its changes.
-        """
+        """Return the bases, patches, chart dependencies and files that programs import."""
         paths = {path for chart in self.charts for path in self._list_local_dependencies(chart)}
-        paths |= set[str]().union(*self.programs.values()) - self.programs.keys()
-        paths |= set(filter(self._is_tanka_chart, self.charts))
-        revisions_by_path: dict[str, set[int]] = {}
-        for directory, included in self._included.items():
+        paths.update(filter(self._is_tanka_chart, self.charts))
+        for imports in self.programs.values():
+            paths.update(path for path in imports if path not in self.programs)
+
+        included: _RevisionsByPath = defaultdict(set)
+        for directory, includes in self._includes.items():
             if not is_skipped(self.kustomizations[directory]):
-                for path, revisions in included.items():
-                    revisions_by_path.setdefault(path, set()).update(revisions)
-        return paths | {
-            path
-            for path, revisions in revisions_by_path.items()
-            if path not in self.kustomizations
-            or revisions >= self.files.list_revisions(self.kustomizations[path])
-        }
+                for path, revisions in includes.items():
+                    included[path] |= revisions
+
+        # A kustomization must be included in every revision that has it. Otherwise, adding
+        # `overlays/canary` on top of `overlays/production` would hide the changes to production.
+        for path, revisions in included.items():
+            kustomization = self.kustomizations.get(path)
+            if kustomization is None or revisions >= self.files.list_revisions(kustomization):
+                paths.add(path)
+        return paths
 
 
 def is_skipped(file: str) -> bool:
-    """Return whether a file is hidden, or in a directory for things like tests and examples."""
+    """Return whether a file is hidden, or in a directory for things like tests and examples.
+
+    To check a directory, add a trailing slash.
+
+    >>> is_skipped(".github/ci.yaml"), is_skipped("web/examples/"), is_skipped("web/test/a.yaml")
+    (True, True, False)
+    """
     return bool(_SKIPPED_PATH.search(file))

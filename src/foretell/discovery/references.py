@@ -1,7 +1,11 @@
-"""Find the paths that a file refers to, without rendering it.
+"""Find the paths that Flux, Argo CD, Kustomize and helmfile files refer to, without rendering.
 
-The text is searched, and not parsed, because it may be a template or invalid in one revision. Each
-template expression and each variable becomes `*`, so a path stands for all that it can become.
+The text is searched, and not parsed, because it may be a template or invalid in one revision.
+Template expressions and variables become `*`, so `path: apps/${STAGE}/web` yields `apps/*/web`.
+The searches also return values that aren't paths. Callers keep only those that exist.
+
+The text is untrusted, so the patterns limit backtracking with bounded (`{0,300}`) and possessive
+(`*+`, `++`) repetition.
 """
 
 import json
@@ -15,7 +19,9 @@ from foretell.model.revision import is_pinned
 from foretell.text.nested import find_maps, get_maps
 from foretell.text.yaml import dump, load_documents
 
+# A `#` at the start of a line or after whitespace.
 _COMMENT = re.compile(r"#(?<!\S#).*")
+# Go's `{{ .name }}`, Flux's `${NAME}`, or a ResourceSet's `<< inputs.name >>`.
 _EXPRESSION = re.compile(r"\{\{.{0,300}?\}\}|\$\{[^\s\"'/]{0,100}\}|<<[^<>\n]{1,100}>>")
 _SEPARATOR = re.compile(r"\n---")
 _GITOPS_API = re.compile(r"apiVersion\"?: *[\"']?(?:argoproj|[a-z.]+\.fluxcd|fluxcd\.\w+)\.io/")
@@ -24,20 +30,33 @@ _GITOPS_KIND = re.compile(
     r"|ArtifactGenerator|FluxInstance|ResourceSet)\b"
 )
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
+# The target of a JSON patch, as in `{op: replace, path: /spec/path, value: ./apps/prod}`.
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
 _CLUSTERS_KEY = re.compile(r"\bclusters[\"']?:")
+# Captures one word, without its quotes.
 _SCALAR = r"[\"']?+([^\s\"',\]}{\[]++)"
+# The items in `- a` and `[a, b]`, but not the key in `- name: a`.
 _LIST_ITEM = re.compile(rf"(?:- |[\[,])\s{{0,80}}+{_SCALAR}(?<!:)(?![\"']?:)")
+# A path-like map value, list item or quoted string, but not a key.
 _WORD = re.compile(r"(?:[:,\[] *+|- ++|[\"'])((?:\./)?\w[\w./*-]*+)(?![\"']?:)")
 _KUSTOMIZATION_KEYS = "path|valuesFile|chartHome|env"
+_MAX_NAME_DISTANCE = 1000
+"""How many characters after `metadata` or `sourceRef` are searched for its `name`."""
 
 
 @dataclass(frozen=True, slots=True)
 class GitOpsObject:
-    """A Flux or Argo CD object, with the patterns of the paths that it deploys.
+    """A Flux or Argo CD object. Fields that it doesn't have are empty.
 
-    `urls` are the repositories that it names. A Flux object names a `source` instead. With
-    `has_computed_path`, a path is nothing but template expressions.
+    Attributes:
+        kind: The Kubernetes kind, or `patch` for a JSON patch that sets an object's path.
+        urls: Argo CD's `repoURL`s, or the `url` of a GitRepository.
+        source: The name in Flux's `sourceRef`.
+        paths: Globs for the paths that it deploys.
+        values_and_components: Globs for its Helm values files and Kustomize components.
+        excluded: Globs that an ApplicationSet's git generator excludes from `paths`.
+        has_computed_path: Whether a path is entirely a template, and so is left out of `paths`.
+        is_pinned: Whether it names only tags or commits, and no branch.
     """
 
     kind: str
@@ -45,18 +64,15 @@ class GitOpsObject:
     urls: tuple[str, ...] = ()
     source: str = ""
     paths: tuple[str, ...] = ()
-    other_paths: tuple[str, ...] = ()
-    """Values files and components."""
+    values_and_components: tuple[str, ...] = ()
     excluded: tuple[str, ...] = ()
-    """The patterns that the wildcards in `paths` leave out."""
     has_computed_path: bool = False
     has_cluster_generator: bool = False
     is_pinned: bool = False
-    """Whether it names only tags or commits, and no branch."""
 
 
 def convert_json_documents(text: str) -> str:
-    """Rewrite the documents that are JSON objects in YAML's block style, which searches expect."""
+    """Convert JSON documents to block-style YAML, which the patterns in this module expect."""
     return "\n---\n".join(map(_convert_json, _SEPARATOR.split(text)))
 
 
@@ -75,88 +91,115 @@ def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
         if _PATH_PATCH.search(document):
             yield GitOpsObject("patch", paths=tuple(find_values("value", simplify(document))))
         if _GITOPS_API.search(document) and (kind := _find_kind(document)):
-            item = _read_object(kind, simplify(document))
-            yield _read_directories(item, document) if "directories" in document else item
+            obj = _read_object(kind, simplify(document))
+            yield _add_git_directories(obj, document) if "directories" in document else obj
 
 
-def _read_directories(item: GitOpsObject, document: str) -> GitOpsObject:
-    """Add the rules of an ApplicationSet's git generators. Their `*` is no template expression."""
-    with suppress(InvalidRequest):
-        values = [x.value for x in load_documents(document, source="")]
-        rules = [rule for entry in find_maps(values) for rule in get_maps(entry, "directories")]
-        patterns = [(simplify(str(rule.get("path"))), bool(rule.get("exclude"))) for rule in rules]
-        included = [pattern for pattern, is_excluded in patterns if not is_excluded]
-        excluded = tuple(pattern for pattern, is_excluded in patterns if is_excluded)
-        if included:
-            paths = (*included, *(path for path in item.paths if path not in excluded))
-            return replace(item, paths=paths, excluded=excluded, has_computed_path=False)
-    return item
-
-
-def _find_kind(document: str) -> str:
-    """Return the document's kind, or that of an object in it, as in a patch or a list."""
+def _find_kind(document: str) -> str | None:
+    """Return the Flux or Argo CD kind of a document, or of an object that is embedded in it."""
     kinds: list[str] = _GITOPS_KIND.findall(document)
+    if not kinds:
+        return None
+
     top_level = _TOP_LEVEL_KIND.search(document)
     if top_level and "kustomize.config.k8s.io" not in document and top_level[1] != "List":
-        return top_level[1] if top_level[1] in kinds else ""
-    return next((kind for kind in kinds if kind != "Kustomization"), "".join(kinds[:1]))
+        return top_level[1] if top_level[1] in kinds else None
+
+    # The object is in a List, or in a patch of a kustomization.yaml. The latter has the kind
+    # `Kustomization` itself, so prefer any other.
+    return next((kind for kind in kinds if kind != "Kustomization"), "Kustomization")
 
 
 def _read_object(kind: str, document: str) -> GitOpsObject:
-    match kind:
-        case "GitRepository":
-            urls = find_values("url", document)
-            has_pin = bool(find_values("tag|commit|semver", document)) or "refs/tags/" in document
-            return GitOpsObject(
-                kind, _find_name("metadata", document), tuple(urls), is_pinned=has_pin
-            )
-        case "HelmRelease":
-            paths = find_values("chart", document) if "GitRepository" in document else []
-        case "ResourceSet":
-            keys = "path|chart" if "GitRepository" in document else "path"
-            paths = find_values(keys, document) if "sourceRef" in document else []
-        case "ArtifactGenerator":
-            paths = [origin.partition("/")[2] for origin in find_values("from", document)]
-        case "Kustomization":
-            paths = [path.lstrip("/") for path in find_values("path", document)]
-        case _:
-            paths = find_values("path", document)
+    name = _find_name("metadata", document)
+    if kind == "GitRepository":
+        has_pin = bool(find_values("tag|commit|semver", document)) or "refs/tags/" in document
+        return GitOpsObject(kind, name, urls=tuple(find_values("url", document)), is_pinned=has_pin)
+
+    all_paths = _find_deployed_paths(kind, document)
+    # `apps/*` is a useful glob, but `*` and `*/*` would match everything.
+    paths = [path for path in all_paths if "*" not in path or re.search(r"\w", path)]
     revisions = find_values("targetRevision", document)
-    literal_paths = [path for path in paths if "*" not in path or re.search(r"\w", path)]
     return GitOpsObject(
         kind,
-        _find_name("metadata", document),
+        name,
         urls=tuple(find_values("repoURL", document)),
         source=_find_name("sourceRef", document),
-        paths=tuple(literal_paths),
-        other_paths=tuple(_find_values_files_and_components(document, literal_paths)),
+        paths=tuple(paths),
+        values_and_components=tuple(_find_values_and_components(document, paths)),
         is_pinned=bool(revisions) and all(map(is_pinned, revisions)),
-        has_computed_path=literal_paths != paths,
+        has_computed_path=paths != all_paths,
         has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(document)),
     )
 
 
-def _find_values_files_and_components(document: str, directories: list[str]) -> Iterator[str]:
-    for item in _LIST_ITEM.findall(document):
-        if item.startswith("$"):  # a file of another source of the Application
-            yield item.partition("/")[2]
-        elif item.startswith("../") or item.endswith((".yaml", ".yml")):
-            yield item.lstrip("/")
-            yield from (f"{directory}/{item}" for directory in directories)
+def _find_deployed_paths(kind: str, document: str) -> list[str]:
+    match kind:
+        case "HelmRelease":  # with a HelmRepository, `chart` is a name and not a path
+            return find_values("chart", document) if "GitRepository" in document else []
+        case "ResourceSet":  # embeds Kustomizations and HelmReleases
+            keys = "path|chart" if "GitRepository" in document else "path"
+            return find_values(keys, document) if "sourceRef" in document else []
+        case "ArtifactGenerator":  # `from: "@repo/apps/web/**"`
+            return [origin.partition("/")[2] for origin in find_values("from", document)]
+        case "Kustomization":  # Flux reads `/apps` as `./apps`
+            return [path.lstrip("/") for path in find_values("path", document)]
+        case _:
+            return find_values("path", document)
+
+
+def _find_values_and_components(document: str, directories: list[str]) -> Iterator[str]:
+    for value in _LIST_ITEM.findall(document):
+        if value.startswith("$"):  # `$values/envs/prod.yaml`, in a multi-source Application
+            yield value.partition("/")[2]
+        elif value.startswith("../") or value.endswith((".yaml", ".yml")):
+            # It may be relative to the repository root, or to the deployed directory.
+            yield value.lstrip("/")
+            yield from (f"{directory}/{value}" for directory in directories)
+
+
+def _add_git_directories(obj: GitOpsObject, document: str) -> GitOpsObject:
+    """Apply an ApplicationSet's `directories: [{path: "*"}, {path: old, exclude: true}]`.
+
+    This needs parsed YAML, to pair `exclude` with its path. Here, a bare `*` is a real glob.
+    """
+    included = []
+    excluded = []
+    with suppress(InvalidRequest):
+        values = [parsed.value for parsed in load_documents(document, source="")]
+        rules = [rule for entry in find_maps(values) for rule in get_maps(entry, "directories")]
+        for rule in rules:
+            pattern = simplify(str(rule.get("path")))
+            if rule.get("exclude"):
+                excluded.append(pattern)
+            else:
+                included.append(pattern)
+    if not included:
+        return obj
+
+    paths = (*included, *(path for path in obj.paths if path not in excluded))
+    return replace(obj, paths=paths, excluded=tuple(excluded), has_computed_path=False)
 
 
 def _find_name(key: str, document: str) -> str:
-    """Return the first `name` after `key`."""
+    """Return the first `name` after `key`, or an empty string."""
     _, _, remainder = document.partition(key)
-    return "".join(find_values("name", remainder[:1000])[:1])
+    names = find_values("name", remainder[:_MAX_NAME_DISTANCE])
+    return names[0] if names else ""
 
 
-def find_included_paths(text: str) -> list[str]:
-    """Return the relative paths that a kustomization may use: list items and some fields."""
+def find_kustomization_paths(text: str) -> list[str]:
+    """Return the relative paths that a kustomization may use.
+
+    >>> find_kustomization_paths("{resources: [../base], files: [app.conf=prod.conf]}")
+    ['../base', 'prod.conf']
+    """
     text = _COMMENT.sub("", text)
-    items = (item.rpartition("=")[2] for item in _LIST_ITEM.findall(text))
-    charts = ["charts"] if "helmCharts" in text else []
-    return [*items, *find_values(_KUSTOMIZATION_KEYS, text), *charts]
+    paths = [value.rpartition("=")[2] for value in _LIST_ITEM.findall(text)]
+    paths += find_values(_KUSTOMIZATION_KEYS, text)
+    if "helmCharts" in text:
+        paths.append("charts")  # Kustomize's default `chartHome`
+    return paths
 
 
 def find_helmfile_paths(text: str) -> list[str]:
@@ -172,7 +215,11 @@ def find_words(text: str) -> set[str]:
 
 
 def find_values(keys: str, text: str) -> list[str]:
-    """Return the one-word values of the keys that match the regular expression `keys`."""
+    """Return the one-word values of the keys that match the regular expression `keys`.
+
+    >>> find_values("path|chart", "{path: ./web, subpath: a, chart: 'db'}")
+    ['./web', 'db']
+    """
     return re.findall(rf"(?<![\w.-])(?:{keys})[\"']?: *+{_SCALAR}", text)
 
 
@@ -183,5 +230,10 @@ def has_field(text: str, key: str, value: str) -> bool:
 
 
 def simplify(text: str) -> str:
-    """Remove comments, and replace template expressions and variables with `*`."""
+    """Remove comments, and replace template expressions and variables with `*`.
+
+    >>> simplify("apps/${STAGE}{{ .region }}/web")
+    'apps/*/web'
+    """
+    # The NUL placeholder merges adjacent expressions into one `*`, and leaves a real `**` intact.
     return re.sub(r"\0+", "*", _EXPRESSION.sub("\0", _COMMENT.sub("", text)))
