@@ -1,36 +1,24 @@
-"""Tell overlays from bases in a repository that doesn't state how it's deployed.
+"""Distinguish Kustomize overlays from bases in a repository that doesn't state how it's deployed.
 
 A kustomization that nothing includes is usually deployed, and one that another includes is usually
 a base. The exception is an environment that is derived from another one:
 
     deploy/
     ├── base/
-    ├── north/          includes ../base          deployed, although its name is no stage
+    ├── north/          includes ../base          deployed, like its sibling production
     ├── production/     includes ../base          deployed, although staging includes it
     └── staging/        includes ../production    deployed
 
-These are guesses, so they only choose which targets to plan. They never prove "No changes".
+These are guesses, so they only choose which directories to plan. They never prove "No changes".
 """
 
 import posixpath
-from collections.abc import Iterator
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import PathNames, is_shared, read_names
 from foretell.kubernetes.sources.files import is_within
-
-
-def has_base(layout: RepositoryLayout, path: str) -> bool:
-    """Return whether a kustomization includes another one from outside its own directory."""
-    return any(_list_bases(layout, path))
-
-
-def _list_bases(layout: RepositoryLayout, path: str) -> Iterator[str]:
-    for part in layout.list_parts(path):
-        is_kustomization = part in layout.kustomizations and part not in layout.components
-        if path and is_kustomization and not is_within(part, {path}):
-            yield part
+from foretell.text.paths import list_parents
 
 
 def is_included_overlay(graph: SourceGraph, path: str) -> bool:
@@ -41,11 +29,13 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
     if is_base_of_other_environment(graph, path):
         return True
 
+    # A sibling includes it. That is an overlay if it's named like an environment (`envs/prod/web`),
+    # or has a base itself (`deploy/north`). But `deploy/common` is only an intermediate layer.
     for reader in graph.list_readers(path):
         name = _find_distinguishing_name(path, reader)
         if name is None or is_shared(name):
             continue
-        if name == read_names(path).environment or has_base(layout, path):
+        if name == read_names(path).environment or _has_base(layout, path):
             return True
     return False
 
@@ -58,7 +48,7 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     if read_names(path).environment != name:
         return False
 
-    # Readers such as `clusters/prod` and `envs/prod-eu` belong to the same environment.
+    # If `clusters/prod` or `envs/prod-eu` includes it, it's a base within its own environment.
     readers = graph.list_readers(path)
     relative_paths = [posixpath.relpath(reader, parent or ".") for reader in readers if reader]
     if any(other.startswith("..") or name in other for other in relative_paths):
@@ -66,8 +56,42 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     return any(read_names(other).environment for other in relative_paths)
 
 
+def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:
+    """Return whether a kustomization that nothing includes is still only a building block.
+
+    `overlays` are all kustomizations that may be deployed.
+    """
+    if _has_base(layout, path):
+        return False
+
+    # `overlays/prod/debug` is a disabled part of `overlays/prod`. `web/prod` is no part of `web`.
+    environment = read_names(path).environment
+    for parent in list_parents(path):
+        if parent and parent in overlays and environment in ("", read_names(parent).environment):
+            return True
+    if environment and not is_shared(environment):
+        return False
+
+    # `web/base/cache` is unused if `web` has a real overlay, such as `web/overlays/prod`.
+    for directory in (path, *list_parents(path)):
+        application, _, name = directory.rpartition("/")
+        if is_shared(name):
+            outside = (other for other in overlays if not is_within(other, {directory}))
+            siblings = (other for other in outside if application in list_parents(other))
+            return any(_has_base(layout, sibling) for sibling in siblings)
+    return False
+
+
+def _has_base(layout: RepositoryLayout, path: str) -> bool:
+    """Return whether a kustomization includes another one from outside its own directory."""
+    if not path:
+        return False  # nothing is outside the repository root
+    outside = (part for part in layout.list_parts(path) if part and not is_within(part, {path}))
+    return any(part in layout.kustomizations and part not in layout.components for part in outside)
+
+
 def _is_among_bases(path: str) -> bool:
-    """Return whether a path is like `base/main`, whose name only resembles an environment's."""
+    """Return whether a path is like `base/test`, whose name only resembles an environment's."""
     return is_shared(posixpath.basename(posixpath.dirname(path)))
 
 
@@ -85,7 +109,7 @@ def _find_distinguishing_name(path: str, sibling: str) -> str | None:
 def read_overlay_names(layout: RepositoryLayout, path: str) -> PathNames:
     """Return the names in a path. Beside `web/production`, `web/north` is an environment too."""
     names = read_names(path)
-    if names.environment or path not in layout.kustomizations or not has_base(layout, path):
+    if names.environment or path not in layout.kustomizations or not _has_base(layout, path):
         return names
 
     parent, _, name = path.rpartition("/")

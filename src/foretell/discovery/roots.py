@@ -1,199 +1,250 @@
-"""Find the roots: the charts, directories and files that are deployed, but not by one another.
+"""Find the *roots*: the deployed charts, directories and files that no other path deploys.
 
-What a Flux, Argo CD or helmfile object refers to belongs to that object, even if the reference
-exists in only one of the revisions. So it's never planned on its own, with the wrong values.
+    clusters/prod/      root: a Flux cluster, which deploys apps/web
+    apps/web/           no root: it's planned through clusters/prod, with the right values
+    apps/draft/         no root: Flux deploys its neighbors, so it's probably disabled
+    charts/tool/        root: nothing refers to it, so it's probably deployed by hand or by CI
+
+The first step handles *deployers*: paths whose Flux, Argo CD or helmfile objects point to other
+paths, in any revision. The second step handles the remaining *leaves*, which point to nothing.
 """
 
 import posixpath
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from foretell.discovery.ambiguities import Ambiguity, ask_if_deployed
 from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.names import is_shared, read_names
-from foretell.discovery.overlays import has_base, is_base_of_other_environment, is_included_overlay
+from foretell.discovery.overlays import (
+    is_base_of_other_environment,
+    is_included_overlay,
+    is_unused_base,
+)
 from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
 class Roots:
-    """The roots of a repository, and ambiguities about the candidates that aren't planned.
+    """The roots of a repository.
 
-    `deployed` are the paths that Flux, Argo CD and helmfile objects refer to.
+    Attributes:
+        paths: The roots, except for helmfiles, which are in `layout.helmfiles.roots`.
+        deployed: The paths that Flux, Argo CD and helmfile objects point to.
+        included: The bases, patches and dependencies that are rendered as a part of another path.
+        ambiguities: A question for the user about each path that was left out on a guess.
     """
 
     def __init__(
         self, layout: RepositoryLayout, graph: SourceGraph, values_files: ValuesFiles
     ) -> None:
-        self._layout, self._graph, self._values_files = layout, graph, values_files
-        self.paths: list[str] = []
-        self.deployed: set[str] = set()
         self.included = layout.find_included_paths()
-        self.ambiguities: list[Ambiguity] = []
-        self._deployers: list[tuple[str, Reach]] = []
-        self._flux_directories: set[str] = set()
-        self._clusters = graph.find_flux_clusters()
-        for cluster in self._clusters:
-            self._add_root(cluster, graph.find_reach(cluster))
-        reach_by_path = {path: graph.find_reach(path) for path in self._list_candidates()}
-        candidates = [path for path, reach in reach_by_path.items() if reach.deployed]
-        # Whatever deploys a path also reaches all that the path reaches, so it comes first.
-        candidates.sort(key=lambda path: (-len(reach_by_path[path].paths), path.count("/")))
-        for path in candidates:
-            self._consider_root(path, reach_by_path[path])
-        self._add_others([path for path, reach in reach_by_path.items() if not reach.deployed])
+        clusters = graph.find_flux_clusters()
+        candidates = _list_candidates(graph, values_files.keys(), set(clusters), self.included)
+        reach_by_path = {path: graph.find_reach(path) for path in candidates}
 
-    def _list_candidates(self) -> Iterator[str]:
-        layout, clusters = self._layout, set(self._clusters)
-        overlays = {
-            directory: file
-            for directory, file in layout.kustomizations.items()
-            if directory not in layout.components and layout.find_chart(directory) is None
-        }
-        files_by_path = {
-            **{chart: posixpath.join(chart, "Chart.yaml") for chart in self._values_files},
-            **overlays,
-            **{file: file for file in (*layout.manifests, *layout.helmfiles.paths)},
-            **{file: file for file in layout.programs},
-        }
-        for path, file in sorted(files_by_path.items()):
-            is_in_cluster = "" in clusters or is_within(path, clusters)
-            if not (is_skipped(file) or is_in_cluster or self._is_included(path)):
-                yield path
+        deployers = _select_deployers(graph, clusters, reach_by_path, self.included)
+        leaves = [
+            path
+            for path, reach in reach_by_path.items()
+            if not reach.deployed
+            and not is_within(path, deployers.deployed)
+            and not (path in self.included and _has_deployed_reader(graph, path, deployers))
+        ]
+        leaf_roots, leaf_ambiguities = _select_leaves(graph, leaves, deployers)
 
-    def _is_included(self, path: str) -> bool:
-        """Return whether a path is a base, a patch, or a chart that a kustomization renders."""
-        if path in self.included:
-            return not is_included_overlay(self._graph, path)
-        if path in self._layout.kustomizations:
-            return False
-        # An included directory without a kustomization, such as a chart, includes all of its files.
-        directories = (directory for directory in list_parents(path) if directory in self.included)
-        return any(directory not in self._layout.kustomizations for directory in directories)
+        self.paths = deployers.roots + leaf_roots
+        self.deployed = deployers.deployed
+        self.ambiguities = deployers.ambiguities + leaf_ambiguities
 
-    def _consider_root(self, path: str, reach: Reach) -> None:
-        """Make a path with Flux, Argo CD or helmfile objects a root, unless another deploys it."""
-        if self._is_base_of_deployed(path):
-            return
-        if self._is_always_deployed(path):
-            self._add_deployer(path, reach)
-        elif self._only_installs_roots(path, reach):
-            self.ambiguities.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
-        elif path not in self._layout.helmfiles.paths and is_within(path, self._flux_directories):
-            self._add_deployer(path, reach)
-            self.ambiguities.append(ask_if_deployed(path, "no Flux object refers to it"))
-        elif self._lacks_values(path):
-            self._add_deployer(path, reach)
-            self.ambiguities.append(ask_if_deployed(path, "its values aren't in the repository"))
-        else:
-            self._add_root(path, reach)
 
-    def _is_base_of_deployed(self, path: str) -> bool:
-        """Return whether a path is included in one that Flux, Argo CD or helmfile deploys."""
-        # Deploying staging says nothing about the production overlay that it includes.
-        if path not in self.included or is_base_of_other_environment(self._graph, path):
-            return False
-        deployed = self.deployed.union(self._clusters)
-        return any(is_within(reader, deployed) for reader in self._graph.find_all_readers(path))
+@dataclass(slots=True)
+class _Deployers:
+    """The result of the first step.
 
-    def _is_always_deployed(self, path: str) -> bool:
-        """Return whether a known deployer deploys the path, in every revision that has the path."""
-        if not is_within(path, self.deployed):
-            return False
-        files = self._layout.files
-        return any(
-            is_within(path, reach.deployed)
-            and files.list_revisions(deployer).issuperset(files.list_revisions(path))
-            for deployer, reach in self._deployers
-        )
+    Attributes:
+        clusters: The directories that Flux is bootstrapped with.
+        claims: The paths that each deployer deploys, whether or not the deployer is a root.
+        deployed: The union of `claims`.
+        flux_directories: The outermost directories that Flux roots deploy from, such as `apps`.
+    """
 
-    def _only_installs_roots(self, path: str, reach: Reach) -> bool:
-        """Return whether the path only installs something that is a better root.
+    clusters: Sequence[str]
+    roots: list[str] = field(default_factory=list)
+    ambiguities: list[Ambiguity] = field(default_factory=list)
+    claims: dict[str, frozenset[str]] = field(default_factory=dict)
+    deployed: set[str] = field(default_factory=set)
+    flux_directories: set[str] = field(default_factory=set)
 
-        That is the directory of a Flux cluster, or an app-of-apps chart with a values file for each
-        environment. Planning the installer instead would need the environment's name, which it
-        gets from outside the repository.
-        """
-        if not reach.paths.isdisjoint(self._clusters):
-            return True
-        if path not in self._layout.charts or self._values_files.get(path):
-            return False
-        files = self._layout.files.files
-        directories = [item for item in self._graph.list_deployed(path) if item not in files]
-        return bool(directories) and all(
-            self._values_files.get(directory) and self._graph.list_deployed(directory)
-            for directory in directories
-        )
-
-    def _lacks_values(self, path: str) -> bool:
-        files = self._layout.files
-        return (
-            path in self._layout.charts
-            and not self._values_files.get(path)
-            and posixpath.join(path, "values.yaml") not in files.files
-            and any(".Values" in files.read(file) for file in files.list_files(path))
-        )
-
-    def _add_deployer(self, path: str, reach: Reach) -> None:
-        """Record what a path deploys, so that none of it becomes a root."""
-        self._deployers.append((path, reach))
+    def claim(self, path: str, reach: Reach) -> None:
+        """Record the paths that `path` deploys, so that they don't become roots."""
+        self.claims[path] = reach.deployed
         self.deployed |= reach.deployed
 
-    def _add_root(self, path: str, reach: Reach) -> None:
-        """Record what a path deploys, and make the path itself a root."""
-        self._add_deployer(path, reach)
-        if path not in self._layout.helmfiles.paths:
-            self.paths.append(self._graph.find_own_directory(path) or path)
-        kinds = {item.kind for item in self._graph.list_objects(path)}
-        if path in self._clusters or "Kustomization" in kinds:
-            self._flux_directories.update(_map_top_directories(path, reach.deployed).values())
+    def add_root(self, graph: SourceGraph, path: str, reach: Reach) -> None:
+        self.claim(path, reach)
+        if path not in graph.layout.helmfiles.paths:
+            self.roots.append(graph.find_self_deployed_directory(path) or path)
+        kinds = {obj.kind for obj in graph.list_objects(path)}
+        if path in self.clusters or "Kustomization" in kinds:
+            self.flux_directories.update(_map_top_directories(path, reach.deployed).values())
 
-    def _add_others(self, candidates: Sequence[str]) -> None:
-        """Add the charts, overlays and manifests that deploy nothing further."""
-        paths = [
-            path
-            for path in candidates
-            if not is_within(path, self.deployed) and not self._is_base_of_deployed(path)
-        ]
-        managed_directories = self._flux_directories | self._find_managed_directories(paths)
-        overlays = {path for path in (*paths, *self.paths) if path in self._layout.kustomizations}
-        for path in paths:
-            if path in self._layout.helmfiles.paths:
-                continue
-            if is_base_of_other_environment(self._graph, path):
-                self.paths.append(path)
-            elif is_within(path, managed_directories):
-                reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
-                self.ambiguities.append(ask_if_deployed(path, reason))
-            elif path in overlays and _is_unused_base(self._layout, path, overlays):
-                self.ambiguities.append(ask_if_deployed(path, "it looks like an unused base"))
-            else:
-                self.paths.append(path)
 
-    def _find_managed_directories(self, free_paths: Sequence[str]) -> set[str]:
-        """Return the directories in which most candidates belong to Argo CD or helmfile.
+def _list_candidates(
+    graph: SourceGraph, charts: Iterable[str], clusters: set[str], included: set[str]
+) -> Iterator[str]:
+    """Yield the renderable paths that are neither in a Flux cluster nor a part of another path."""
+    if "" in clusters:
+        return  # the whole repository is one cluster
 
-        `free_paths` are the candidates that nothing deploys. If `apps/` has five deployed
-        directories and one free directory, the free one is probably switched off, and not deployed
-        by hand.
-        """
-        files = self._layout.files.files
-        top_directories: dict[str, str] = {}
-        for deployer, reach in self._deployers:
-            top_directories |= _map_top_directories(deployer, reach.deployed - files)
-        deployed_counts = Counter(top_directories.values())
-        free_counts = Counter[str]()
-        for directory in {
-            posixpath.dirname(path) if path in files else path for path in free_paths
-        }:
-            free_counts.update(list_parents(directory))
-        return {
-            directory
-            for directory, count in deployed_counts.items()
-            if count > free_counts[directory]
-        }
+    layout = graph.layout
+    main_files = {chart: posixpath.join(chart, "Chart.yaml") for chart in charts}
+    for directory, file in layout.kustomizations.items():
+        if directory not in layout.components and layout.find_chart(directory) is None:
+            main_files[directory] = file
+    for file in (*layout.manifests, *layout.helmfiles.paths, *layout.programs):
+        main_files[file] = file
+
+    # Including a directory without a kustomization, such as `charts`, includes its contents.
+    included_with_contents = included - layout.kustomizations.keys()
+    for path, file in sorted(main_files.items()):
+        if is_skipped(file) or is_within(path, clusters):
+            continue
+        if path in included:
+            if is_included_overlay(graph, path):  # `production`, which `staging` builds on
+                yield path
+        elif path in layout.kustomizations or included_with_contents.isdisjoint(list_parents(path)):
+            yield path
+
+
+def _select_deployers(
+    graph: SourceGraph, clusters: Sequence[str], candidates: Mapping[str, Reach], included: set[str]
+) -> _Deployers:
+    """Make roots of the Flux clusters, and of the deployers that no other one deploys."""
+    deployers = _Deployers(clusters)
+    for cluster in clusters:
+        deployers.add_root(graph, cluster, graph.find_reach(cluster))
+
+    # An app of apps reaches all that its children reach, so this order puts parents first.
+    paths = [path for path, reach in candidates.items() if reach.deployed]
+    paths.sort(key=lambda path: (-len(candidates[path].paths), path.count("/")))
+    for path in paths:
+        if path in included and _has_deployed_reader(graph, path, deployers):
+            continue
+
+        reach = candidates[path]
+        is_helmfile = path in graph.layout.helmfiles.paths
+        if _is_deployed_in_all_revisions(graph, path, deployers):
+            deployers.claim(path, reach)
+        elif not reach.paths.isdisjoint(clusters) or _only_installs_app_of_apps(graph, path):
+            # Claim nothing, because the cluster or chart that it installs is the better root.
+            deployers.ambiguities.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
+        elif not is_helmfile and is_within(path, deployers.flux_directories):
+            deployers.claim(path, reach)  # `apps/draft/sync.yaml`, which no cluster lists
+            deployers.ambiguities.append(ask_if_deployed(path, "no Flux object refers to it"))
+        elif _is_chart_without_values(graph, path):
+            deployers.claim(path, reach)
+            deployers.ambiguities.append(
+                ask_if_deployed(path, "its values aren't in the repository")
+            )
+        else:
+            deployers.add_root(graph, path, reach)
+    return deployers
+
+
+def _has_deployed_reader(graph: SourceGraph, path: str, deployers: _Deployers) -> bool:
+    """Return whether a path, or an overlay that builds on it, is already deployed."""
+    # Deploying `envs/staging` doesn't deploy production, even if it includes `envs/prod`.
+    if is_base_of_other_environment(graph, path):
+        return False
+    deployed = deployers.deployed.union(deployers.clusters)
+    return any(is_within(reader, deployed) for reader in graph.find_all_readers(path))
+
+
+def _is_deployed_in_all_revisions(graph: SourceGraph, path: str, deployers: _Deployers) -> bool:
+    """Return whether a path has a deployer that exists in every revision that has the path.
+
+    If a pull request adds a `root.yaml` that deploys `argocd/`, the latter must stay a root.
+    Otherwise, the base revision would have nothing to plan.
+    """
+    if not is_within(path, deployers.deployed):
+        return False
+    files = graph.layout.files
+    return any(
+        is_within(path, claimed) and files.list_revisions(deployer) >= files.list_revisions(path)
+        for deployer, claimed in deployers.claims.items()
+    )
+
+
+def _only_installs_app_of_apps(graph: SourceGraph, path: str) -> bool:
+    """Return whether a chart without environments only deploys app-of-apps charts that have some.
+
+    If `charts/install` deploys `charts/apps`, which has a `values-prod.yaml`, the installer gets
+    the environment's name from outside the repository. So only `charts/apps` can be planned.
+    """
+    if path not in graph.layout.charts or graph.values_files.get(path):
+        return False
+    directories = graph.list_deployed(path) - graph.layout.files.files
+    return bool(directories) and all(
+        graph.values_files.get(directory) and graph.list_deployed(directory)
+        for directory in directories
+    )
+
+
+def _is_chart_without_values(graph: SourceGraph, path: str) -> bool:
+    files = graph.layout.files
+    return (
+        path in graph.layout.charts
+        and not graph.values_files.get(path)
+        and posixpath.join(path, "values.yaml") not in files.files
+        and any(".Values" in files.read(file) for file in files.list_files(path))
+    )
+
+
+def _select_leaves(
+    graph: SourceGraph, leaves: Sequence[str], deployers: _Deployers
+) -> tuple[list[str], list[Ambiguity]]:
+    """Split the leaves that nothing deploys into roots, and questions about the unused ones."""
+    layout = graph.layout
+    managed = deployers.flux_directories | _find_mostly_deployed(layout, leaves, deployers)
+    overlays = {path for path in (*leaves, *deployers.roots) if path in layout.kustomizations}
+
+    roots = []
+    ambiguities = []
+    for path in leaves:
+        if path in layout.helmfiles.paths:
+            continue
+        if is_base_of_other_environment(graph, path):
+            roots.append(path)
+        elif is_within(path, managed):
+            reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
+            ambiguities.append(ask_if_deployed(path, reason))
+        elif path in overlays and is_unused_base(layout, path, overlays):
+            ambiguities.append(ask_if_deployed(path, "it looks like an unused base"))
+        else:
+            roots.append(path)
+    return roots, ambiguities
+
+
+def _find_mostly_deployed(
+    layout: RepositoryLayout, leaves: Sequence[str], deployers: _Deployers
+) -> set[str]:
+    """Return the directories with more deployed subdirectories than undeployed ones.
+
+    If Argo CD deploys five directories in `apps/` and not the sixth, that one is probably disabled,
+    and not deployed by hand.
+    """
+    files = layout.files.files
+    top_directories: dict[str, str] = {}
+    for deployer, claimed in deployers.claims.items():
+        top_directories |= _map_top_directories(deployer, claimed - files)
+    deployed_counts = Counter(top_directories.values())
+
+    undeployed = {posixpath.dirname(path) if path in files else path for path in leaves}
+    undeployed_counts = Counter(parent for path in undeployed for parent in list_parents(path))
+    return {path for path, count in deployed_counts.items() if count > undeployed_counts[path]}
 
 
 def list_installable_charts(layout: RepositoryLayout) -> list[str]:
@@ -208,39 +259,15 @@ def list_installable_charts(layout: RepositoryLayout) -> list[str]:
 
 
 def _map_top_directories(root: str, paths: Iterable[str]) -> dict[str, str]:
-    """Map each path to the directory at which it leaves the way to `root`.
+    """Map each path to its outermost directory that doesn't contain `root`.
 
-    With the root `clusters/prod`, the path `apps/web/base` maps to `apps`.
+    >>> _map_top_directories("k8s/clusters/prod", ["k8s/apps/web/base"])
+    {'k8s/apps/web/base': 'k8s/apps'}
     """
-    way_to_root = {root, *list_parents(root)}
+    root_and_parents = {root, *list_parents(root)}
     top_directories = {}
     for path in paths:
         for directory in (path, *list_parents(path)):
-            if directory not in way_to_root:
+            if directory not in root_and_parents:
                 top_directories[path] = directory  # the outermost one comes last
     return top_directories
-
-
-def _is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:
-    """Return whether a kustomization that nothing includes is still only a building block.
-
-    It has no base of its own, and it's either inside an overlay, or in a directory such as `base`
-    or `components` that has overlays beside it.
-    """
-    if has_base(layout, path):
-        return False
-
-    environment = read_names(path).environment
-    for parent in list_parents(path):
-        if parent and parent in overlays and environment in ("", read_names(parent).environment):
-            return True
-
-    if environment and not is_shared(environment):
-        return False
-    for directory in (path, *list_parents(path)):
-        application, _, name = directory.rpartition("/")
-        if is_shared(name):
-            outside = (other for other in overlays if not is_within(other, {directory}))
-            siblings = (other for other in outside if application in list_parents(other))
-            return any(has_base(layout, sibling) for sibling in siblings)
-    return False
