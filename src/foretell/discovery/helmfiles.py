@@ -46,14 +46,18 @@ class Helmfiles:
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
 
-        self.paths: dict[str, list[str]] = {}
+        # Paths in a base are relative to each helmfile that includes it, and those in a nested
+        # helmfile to that file itself. Try all of these directories.
+        starts_by_part: dict[str, set[str]] = {}
         for helmfile, parts in self._parts.items():
             for part in parts:
-                # Paths in a base are relative to the including file, and those in a nested
-                # helmfile to that file itself. Try both.
-                starts = {posixpath.dirname(helmfile), posixpath.dirname(part)}
-                patterns = find_helmfile_paths(files.read(part))
-                self.paths[part] = [join(start, path) for start in starts for path in patterns]
+                starts = starts_by_part.setdefault(part, {posixpath.dirname(part)})
+                starts.add(posixpath.dirname(helmfile))
+
+        self.paths: dict[str, list[str]] = {}
+        for part, starts in starts_by_part.items():
+            patterns = find_helmfile_paths(files.read(part))
+            self.paths[part] = [join(start, path) for start in starts for path in patterns]
 
     def list_environments(self, root: str) -> dict[int, list[str]]:
         """Return the environments of a root, by the index of each revision that has the root."""

@@ -316,6 +316,17 @@ def test_a_helmfile_has_a_target_for_each_environment(
     assert list_targets(discover(files).head) == targets
 
 
+def test_a_shared_base_claims_the_chart_of_each_helmfile(discover: Discover) -> None:
+    files = {
+        **chart("a/chart"),
+        **chart("b/chart"),
+        "a/helmfile.yaml": "bases: [../shared.yaml]",
+        "b/helmfile.yaml": "bases: [../shared.yaml]",
+        "shared.yaml": "releases:\n- chart: ./chart",
+    }
+    assert list_paths(discover(files)) == ["a/helmfile.yaml", "b/helmfile.yaml"]
+
+
 def test_a_helmfile_with_another_name_is_known_by_its_keys(discover: Discover) -> None:
     releases = "releases:\n- name: web\n  chart: acme/web\n"
     files = {"clusters/eu.yaml": f"helmDefaults: {{wait: true}}\n{releases}", "a.yaml": releases}
