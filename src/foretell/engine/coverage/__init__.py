@@ -1,6 +1,12 @@
-"""Compute the coverage of each file that a commit changes (ADR 24).
+"""Compute the coverage of each changed file: which targets read it, or why none does (ADR 24).
 
-A plan must not say "No changes" if no target has read a changed file. Start reading at
-`calculator.py`, which finds the targets that read each file. For a file that none reads,
-`inputs.py` guesses whether it deserves a warning.
+A plan must not report "No changes" if it has overlooked a changed file. Start reading at
+`calculator.py`, which combines these modules:
+
+- `readers.py` finds the targets that read a file, and falls back to `config_paths.py`.
+- `inputs.py` guesses whether a file is deployment input, and so deserves a warning if it's unread.
+- `hidden_changes.py` and `sops.py` detect edits that no rendered object shows.
+
+They read files through `checkouts.py`. The other entry point, `lines.py`, locates findings in the
+changed files.
 """

@@ -1,38 +1,45 @@
-"""Decide for each changed file which targets read it, or why none does."""
+"""Decide for each changed file which targets read it, or why none does.
+
+"No changes" is only true if the plans have read every changed file that gets deployed. For example,
+if the only target (a deployment on one cluster) renders `charts/api` with `values-prod.yaml`:
+
+    charts/api/values-prod.yaml   PLANNED        the target reads it
+    charts/api/values-new.yaml    NOT_COVERED    looks like deployment input, but nothing reads it
+    rules/replicas.rego           CONFIGURATION  configures Foretell itself
+    README.md                     NO_INPUT
+
+`planning/coverage.py` then decides whether a file that isn't covered warns or blocks.
+"""
 
 import posixpath
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from functools import cached_property
-from itertools import product
 
-from foretell.engine.coverage.config_paths import ConfigPaths, find_config_paths
+from foretell.engine.coverage.hidden_changes import (
+    changes_template_logic,
+    describe_hidden_change,
+    index_encrypted_files,
+)
 from foretell.engine.coverage.inputs import (
-    FOLLOWED_TYPES,
     ComparedFiles,
+    FileType,
     InputType,
-    changes_a_program,
     classify_file,
     classify_opaque_file,
-    describe_image_automation,
     may_have_objects,
 )
-from foretell.engine.coverage.sops import describe_recipient_change, find_ciphertext
+from foretell.engine.coverage.readers import ReaderIndex, TargetReader
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, Coverage
-from foretell.model.inventory import Deployment, Inventory, Resource
 from foretell.model.plan import TargetId
 from foretell.model.result import Status
-from foretell.model.rollup import AgentRollup, TargetState
 from foretell.model.summary import PlanReport
 from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents
 
-_OTHER_TOOLS = (
+_NON_KUBERNETES_TYPES = (
     InputType.COMPOSE,
     InputType.CUE,
     InputType.OTHER_TOOL,
@@ -42,73 +49,14 @@ _OTHER_TOOLS = (
 _FILES_WITH_CHARTS = ("Chart.yaml", "requirements.yaml", "kustomization.yaml", "kustomization.yml")
 
 
-@dataclass(frozen=True)
-class _Definition:
-    """A deployment in the inventory of one revision."""
-
-    deployment: Deployment
-    inventory: Inventory
-    files: ComparedFiles
-
-    @cached_property
-    def _resources(self) -> dict[str, Resource]:
-        return {resource.identifier: resource for resource in self.inventory.resources}
-
-    def find_target_paths(self, target: TargetState, agent_name: str) -> Iterator[ConfigPaths]:
-        """Yield the paths in the config of a target, if this revision has it."""
-        resource = self._resources.get(target.resource_identifier)
-        for agent, environment in product(self.inventory.agents, self.inventory.environments):
-            if resource and (agent.name, environment.name) == (agent_name, target.environment_name):
-                yield find_config_paths(self.deployment, agent, (environment, resource), self.files)
-
-    def find_possible_paths(self) -> Iterator[ConfigPaths]:
-        """Yield the paths of any target, without evaluating selectors."""
-        inventory = self.inventory
-        # If there are other deployments, it's unknown which resources belong to this one.
-        is_only_deployment = len(inventory.deployments) == 1
-        places = (
-            product(inventory.environments, inventory.resources) if is_only_deployment else [None]
-        )
-        for agent, place in product(inventory.agents, places):
-            yield find_config_paths(self.deployment, agent, place, self.files)
-
-
-@dataclass(frozen=True)
-class _Reader:
-    """One agent of one target."""
-
-    definitions: Sequence[_Definition]
-    target: TargetState
-    agent: AgentRollup
-
-    @cached_property
-    def config_paths(self) -> list[ConfigPaths]:
-        """The paths in the target's config, for each revision that has the target."""
-        name = self.agent.invocation.agent.name
-        return [
-            paths
-            for definition in self.definitions
-            for paths in definition.find_target_paths(self.target, name)
-        ]
-
-    def may_read(self, path: str) -> bool:
-        """Return whether the config names the file. A guess never explains "No changes"."""
-        if self.agent.has_changes is False:
-            return any(paths.contains(path) for paths in self.config_paths)
-        return any(paths.may_contain(path) for paths in self.config_paths)
-
-    def uses(self, input_type: str | None) -> bool:
-        """Return False if a helmfile that has failed only guesses that it reads such a file."""
-        is_guess = self.agent.invocation.agent.type == "helmfile" and self.agent.has_changes is None
-        return not (is_guess and input_type is InputType.KUSTOMIZE)
-
-
 class CoverageCalculator:
     """Computes the coverage of changed files, given the finished plans.
 
-    `all_inputs` has all deployments of the repository, including those without a plan.
-    `inventory_paths` has the inventory's file or directory in each revision. The methods parse
-    files of the repository, so a server calls them in its sandbox.
+    It parses untrusted files of the repository, so a server runs it in the sandbox.
+
+    Args:
+        all_inputs: All deployments of the repository, including those without a plan.
+        inventory_paths: The inventory's file (`foretell.yaml`) or directory in each revision.
     """
 
     def __init__(
@@ -120,137 +68,91 @@ class CoverageCalculator:
     ) -> None:
         self._files = files
         self._inventory_paths = [posixpath.normpath(path) for path in inventory_paths]
-        definitions = {item.deployment.slug: _list_definitions(item, files) for item in all_inputs}
-        self._readers = [
-            _Reader(definitions[plan.deployment_slug], rollup.target, agent)
-            for plan in plans
-            for rollup in plan.targets
-            for agent in rollup.agents
-        ]
-        skipped_slugs = definitions.keys() - {plan.deployment_slug for plan in plans}
-        self._skipped = [item for slug in skipped_slugs for item in definitions[slug]]
-        self._readers_by_path = defaultdict[str, list[_Reader]](list)
-        self._untracked: list[_Reader] = []
-        for reader in self._readers:
-            changed_files = reader.agent.invocation.evidence.changed_files
-            if changed_files is None and reader.agent.invocation.evidence.is_affected:
-                self._untracked.append(reader)
-            for path in changed_files or ():
-                self._readers_by_path[path].append(reader)
+        self._readers = ReaderIndex(plans, all_inputs, files)
 
     def compute(self, paths: Collection[str]) -> tuple[ChangedFile, ...]:
         """Return an entry for each changed path, sorted."""
-        encrypted_texts = {}
-        for path in paths:
-            old_text, _ = self._files.read(path)
-            if ciphertext := find_ciphertext(old_text):
-                encrypted_texts[ciphertext] = old_text
-        return tuple(self._compute_for_file(path, encrypted_texts) for path in sorted(paths))
+        encrypted_files = index_encrypted_files(paths, self._files)
+        return tuple(self._compute_for_file(path, encrypted_files) for path in sorted(paths))
 
-    def _describe_hidden_change(self, path: str, encrypted_texts: Mapping[str, str]) -> str:
-        """Return a note on a change that no object shows, or "".
-
-        Args:
-            encrypted_texts: The base's changed SOPS files by their ciphertext, to follow renames.
-        """
-        old_text, new_text = self._files.read(path)
-        if not old_text:
-            old_text = encrypted_texts.get(find_ciphertext(new_text) or "", "")
-
-        note = describe_image_automation(path, self._files)
-        return note or describe_recipient_change(old_text, new_text)
-
-    def _compute_for_file(self, path: str, encrypted_texts: Mapping[str, str]) -> ChangedFile:
+    def _compute_for_file(self, path: str, encrypted_files: Mapping[str, str]) -> ChangedFile:
         input_type = classify_file(path, self._files)
-        readers = [item for item in self._readers_by_path[path] if item.uses(input_type)]
+        readers = self._readers.find_tracked(path, input_type)
+
+        # No plan can show the effect of a submodule or the like, even if a target reads its path.
         if opaque_type := classify_opaque_file(path, self._files, is_read=bool(readers)):
             return ChangedFile(
                 path, Coverage.NOT_COVERED, note=str(opaque_type), may_have_objects=True
             )
         if not readers and self._is_configuration(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
-        if input_type:
-            readers += (reader for reader in self._untracked if reader.may_read(path))
-            # Advice on how to cover the file would be wrong if a crashed target reads it.
-            readers = readers or [x for x in self._untracked if x.agent.invocation.has_crashed]
-        charts = tuple(self._list_new_charts(path))
+
+        # Estimate further readers only for deployment input, and not for a chart's README.
+        if input_type is not None:
+            readers += self._readers.find_untracked(path)
+            if not readers:
+                # A crashed target may read any file, so "nothing reads it" could be wrong.
+                readers = self._readers.list_crashed()
+
         if targets := _list_planned_targets(readers):
-            is_only = _is_for_kubernetes(input_type) and not self._is_configuration(path)
-            is_only = is_only and not changes_a_program(path, self._files)
-            note = self._describe_hidden_change(path, encrypted_texts)
+            note = describe_hidden_change(path, self._files, encrypted_files)
             return ChangedFile(
-                path, Coverage.PLANNED, targets, note, charts, is_only_input=is_only and not note
+                path,
+                Coverage.PLANNED,
+                targets=targets,
+                note=note or "",
+                charts=tuple(self._list_chart_updates(path)),
+                is_only_input=self._is_only_kubernetes_input(path, input_type) and not note,
             )
         if input_type is None:
             return ChangedFile(path, Coverage.NO_INPUT)
-        if not readers and self._belongs_to_skipped_deployment(path, input_type):
-            return ChangedFile(path, Coverage.OTHER_DEPLOYMENT)
-        if readers:  # the policy's selector decides about such a target, which gets the verdict
+        if readers:
+            # `may_have_objects` stays unset, so the file itself doesn't block. The policies that
+            # select its target block that target instead.
             note = f"{input_type}; its target is turned off or not supported"
             return ChangedFile(path, Coverage.NOT_COVERED, note=note)
-        has_objects = may_have_objects(input_type)
+        if self._readers.belongs_to_skipped_deployment(path, input_type):
+            return ChangedFile(path, Coverage.OTHER_DEPLOYMENT)
         return ChangedFile(
             path,
             Coverage.NOT_COVERED,
             note=f"{input_type}; nothing that Foretell knows reads it: review it yourself",
             is_unread=True,
             input_type=str(input_type),
-            may_have_objects=has_objects,
+            may_have_objects=may_have_objects(input_type),
         )
 
     def _is_configuration(self, path: str) -> bool:
-        """Return whether a file is a rule, or an inventory file.
-
-        An inventory's directory may also have charts, so only files without a tool around them
-        count.
-        """
+        """Return whether a file is a policy rule or a part of the inventory."""
         if path.endswith(".rego") or path in self._inventory_paths:
             return True
-        is_in_directory = any(
-            root == "." or path.startswith(f"{root}/") for root in self._inventory_paths
-        )
-        return is_in_directory and classify_file(path, self._files) in (
-            InputType.YAML,
-            InputType.VALUES,
-        )
-
-    def _belongs_to_skipped_deployment(self, path: str, input_type: str) -> bool:
-        """Return whether a deployment without a plan may read the file."""
-        if not self._skipped or any(reader.may_read(path) for reader in self._readers):
+        if not any(root == "." or path.startswith(f"{root}/") for root in self._inventory_paths):
             return False
-        # Only a plan could tell what a Kubernetes deployment refers to.
-        return input_type in FOLLOWED_TYPES or any(
-            paths.may_contain(path) for paths in self._skipped_paths
-        )
+        # The inventory's directory may also contain charts or Jsonnet, so only plain YAML counts.
+        return classify_file(path, self._files) in (InputType.YAML, InputType.VALUES)
 
-    @cached_property
-    def _skipped_paths(self) -> list[ConfigPaths]:
-        return [paths for item in self._skipped for paths in item.find_possible_paths()]
+    def _is_only_kubernetes_input(self, path: str, input_type: FileType | None) -> bool:
+        """Return whether a file that a target reads has no effect beyond the rendered objects."""
+        # Being read isn't enough: a chart can link to any file, such as `main.tf`.
+        if input_type is None or input_type in _NON_KUBERNETES_TYPES:
+            return False
+        return not self._is_configuration(path) and not changes_template_logic(path, self._files)
 
-    def _list_new_charts(self, path: str) -> Iterator[str]:
-        if posixpath.basename(path) in _FILES_WITH_CHARTS:
-            with suppress(InvalidRequest):  # the plan reports an invalid file
-                sides = [load_documents(text, source=path) for text in self._files.read(path)]
-                for before, after in zip(*sides, strict=False):
-                    values = LocatedValue(before.value), LocatedValue(after.value)
-                    yield from list_new_dependencies(find_field_changes(*values))
+    def _list_chart_updates(self, path: str) -> Iterator[str]:
+        """Yield the file's changed chart dependencies, such as `redis 1.9.0 → 2.0.0`."""
+        if posixpath.basename(path) not in _FILES_WITH_CHARTS:
+            return
 
-
-def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definition]:
-    return [
-        _Definition(deployment, inventory, files)
-        for config in (inputs, *inputs.base_configs)
-        for inventory in filter(None, (config.inventory, config.base))
-        for deployment in inventory.deployments
-        if deployment.slug == inputs.deployment.slug
-    ]
+        with suppress(InvalidRequest):  # the plan already reports invalid YAML
+            old_text, new_text = self._files.read(path)
+            old_documents = load_documents(old_text, source=path)
+            new_documents = load_documents(new_text, source=path)
+            for old, new in zip(old_documents, new_documents, strict=False):
+                changes = find_field_changes(LocatedValue(old.value), LocatedValue(new.value))
+                yield from list_new_dependencies(changes)
 
 
-def _is_for_kubernetes(input_type: str | None) -> bool:
-    """Return False if a file is written for another tool. A chart can link to any file."""
-    return input_type not in (None, *_OTHER_TOOLS)
-
-
-def _list_planned_targets(readers: Sequence[_Reader]) -> tuple[TargetId, ...]:
+def _list_planned_targets(readers: Sequence[TargetReader]) -> tuple[TargetId, ...]:
+    """Return the readers' targets, except those that are turned off or not supported."""
     planned = (reader for reader in readers if reader.agent.status is not Status.UNSUPPORTED)
     return tuple(dict.fromkeys(reader.target.id for reader in planned))

@@ -15,36 +15,42 @@ _MAX_BYTES = 256 * 1024
 _REFERRING_FILE = re.compile(
     r"(?!docs?/).*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue|sh)|Makefile)"
 )
+"""The files that `is_referenced` searches for paths."""
 _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
 
 
 class ComparedCheckouts:
-    """Implements `ComparedFiles`. It reads only what it's asked for, and never outside."""
+    """Implements `inputs.ComparedFiles`, which documents the methods, on two directories.
+
+    The checkouts are untrusted. A path or link that leads outside of them reads as missing.
+    """
 
     def __init__(
         self, base: Path, head: Path, name_renderer: Callable[[str], str] = lambda _: ""
     ) -> None:
-        self._base, self._head, self._name_renderer = base, head, name_renderer
-        self._names: dict[str, Sequence[str]] = {}
+        self._base = base
+        self._head = head
+        self._name_renderer = name_renderer
+        self._names_by_directory: dict[str, Sequence[str]] = {}
 
     def read(self, path: str) -> tuple[str, str]:
         return _read_start(self._base, path), _read_start(self._head, path)
 
     def list_names(self, directory: str) -> Sequence[str]:
-        if directory not in self._names:
+        if directory not in self._names_by_directory:
             names = set[str]()
             for root in (self._base, self._head):
                 with suppress(AgentRejected, OSError):
                     names.update(os.listdir(safe_join(root, directory)))
-            self._names[directory] = sorted(names)
-        return self._names[directory]
+            self._names_by_directory[directory] = sorted(names)
+        return self._names_by_directory[directory]
 
     def name_renderer(self, file_name: str) -> str:
         return self._name_renderer(file_name)
 
     def is_submodule(self, path: str) -> bool:
-        # A checkout has an empty directory in its place.
+        # Git tracks no empty directories, but leaves one for a submodule that isn't checked out.
         directories = (root / path for root in (self._base, self._head))
         return any(
             os.path.isdir(directory) and not os.listdir(directory) for directory in directories
@@ -66,7 +72,15 @@ class ComparedCheckouts:
 
 
 def _leads_into(word: str, directory: str, path: str) -> bool:
-    """Return whether a word names the path or a part of it, from a directory or from the root."""
+    """Return whether a word in a file names `path`, or something inside it.
+
+    The word may be a glob, and may be relative to the file's `directory` or to the repository.
+
+    >>> _leads_into("../../vendor/*/crds", directory="apps/web", path="vendor/platform")
+    True
+    >>> _leads_into("vendor", directory="apps/web", path="vendor/platform")
+    False
+    """
     # Strip the slash that remains from `file://` or `${path.module}/`.
     relative = word.lstrip("/")
     if relative.startswith("*"):

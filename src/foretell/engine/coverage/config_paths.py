@@ -1,16 +1,27 @@
-"""Estimate the files that a target reads from the paths in its config, if its agent can't tell."""
+"""Estimate the files that a deployment reads from the paths in its agent's config.
+
+This is the fallback if an agent (`helm`, `terraform`, a plug-in) hasn't reported the files that it
+read. Templates aren't rendered: a plain variable is looked up, and any other expression becomes a
+wildcard. In the environment `prod`:
+
+    chart: charts/api                               certain: charts/api and all files in it
+    valuesFiles: ["{{ environment.name }}.yaml"]    certain: prod.yaml
+    file: envs/{{ environment.name | upper }}.cue   guessed: envs/*.cue
+
+The distinction matters, because only a certain path can justify "No changes".
+"""
 
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import Any
 
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
 from foretell.model.context import Side, merge_config
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.plan import JsonObject
 from foretell.text.nested import find_strings, get_field, map_strings
 from foretell.text.paths import list_parents
 
@@ -18,43 +29,51 @@ _TERRAFORM_AGENTS = ("terraform", "terraform-cloud", "tfe")
 _PATH_KEYS = ("chart", "path", "valuesFiles", "helm.valuesFiles", "repository.path")
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
 _APPLICATION_PATH = re.compile(r"""\bpath: *["']?([^\s"',}]+)""")
+"""Matches `path: apps/web` in the text of an Argo CD Application."""
 _MODULE_FILE = re.compile(
     r".*\.(?:tf|tofu)(?:\.json)?|(?:terraform|.*\.auto)\.tfvars(?:\.json)?|\.terraform\.lock\.hcl"
 )
+"""The files that Terraform loads from a directory automatically."""
 _LOCAL_MODULE = re.compile(r'\bsource"?[ \t]*[=:][ \t]*"(\.\.?/[^"]*)"')
+"""Matches `source = "../modules/disk"`."""
 _FILE_CALL = re.compile(r'file\w{0,20}\(\s{0,80}"(?:\$\{path\.\w+\}/)?([^"$]+)"')
+"""Matches `file("a.txt")` and `templatefile("${path.module}/a.tftpl", ...)`."""
 _MAX_MODULES = 200
 
 
 @dataclass(slots=True)
 class ConfigPaths:
-    """The files and directories that a config names.
+    """The files and directories that a config names. The repository's root is "".
 
-    `patterns` are uncertain: they have a `*` for an unknown value, or may be paths of another
-    repository.
+    Attributes:
+        guessed: Globs with a `*` for an unknown value, and paths that may be in another repository.
     """
 
-    paths: set[str] = field(default_factory=set)
-    patterns: set[str] = field(default_factory=set)
+    certain: set[str] = field(default_factory=set)
+    guessed: set[str] = field(default_factory=set)
 
     def add(self, texts: Iterable[str], *, is_certain: bool) -> None:
-        """Add the texts that can be paths."""
+        """Add each text as a path. One with a wildcard is never certain."""
         for text in filter(None, texts):
             path = _join(text)
             if is_certain and "*" not in path:
-                self.paths.add(path)
-            elif path.strip("*/-_.:") or not path:  # only wildcards would match unrelated files
-                self.patterns.add(path)
+                self.certain.add(path)
+                continue
+
+            # A glob such as `*/*` would match unrelated files.
+            has_literal_name = bool(path.strip("*/-_.:"))
+            if has_literal_name or path == "":
+                self.guessed.add(path)
 
     def contains(self, path: str) -> bool:
-        """Return whether the config names the file, or a directory around it."""
-        return not self.paths.isdisjoint((path, *list_parents(path)))
+        """Return whether the file or a parent directory is a certain path."""
+        return not self.certain.isdisjoint((path, *list_parents(path)))
 
     def may_contain(self, path: str) -> bool:
-        """Like `contains`, but also try the uncertain patterns."""
+        """Like `contains`, but also try the guessed paths. A `*` never matches a slash."""
         return self.contains(path) or any(
             candidate.count("/") == pattern.count("/") and fnmatchcase(candidate, pattern)
-            for pattern in self.patterns
+            for pattern in self.guessed
             for candidate in (path, *list_parents(path))
         )
 
@@ -62,79 +81,125 @@ class ConfigPaths:
 def find_config_paths(
     deployment: Deployment,
     agent: AgentSpec,
-    place: tuple[Environment, Resource] | None,
+    destination: tuple[Environment, Resource] | None,
     files: ComparedFiles,
 ) -> ConfigPaths:
-    """Return the paths in the config of one target, or without `place`, of any target."""
-    variables: dict[str, Any] = {"deployment": deployment.to_dict()}
-    if place:
-        environment, resource = place
-        defaults = {item.key: item.default for item in deployment.variables if not item.values}
-        variables |= {
-            "environment": environment.to_dict(),
-            "resource": resource.to_dict(),
-            "variables": {**defaults, **resource.variables},
-        }
-    config = map_strings(
-        merge_config(agent.config, deployment.job_agent_config),
-        lambda text: _substitute(text, variables),
-    )
-    paths = ConfigPaths()
-    declared = find_strings(deployment.metadata.get(READS_LABEL))
-    paths.add((path.strip() for text in declared for path in text.split(",")), is_certain=True)
+    """Return the paths that a deployment's config names for one agent.
+
+    Args:
+        destination: Provides the template variables. If it's unknown, they become wildcards.
+    """
+    variables = _make_variables(deployment, destination)
+    config = _substitute(merge_config(agent.config, deployment.job_agent_config), variables)
+
     repository = config.get("repository")
     if agent.type in _TERRAFORM_AGENTS and isinstance(repository, Mapping):
-        directory, is_local = _join(str(repository.get("path", ""))), repository.get("url") == "."
-        var_files = (_join(directory, name) for name in find_strings(config.get("varFiles")))
-        paths.add((*var_files, *_list_module_files(directory, files)), is_certain=is_local)
-        paths.add([directory] if "*" in directory else [], is_certain=False)
+        paths = _find_terraform_paths(config, repository, files)
     else:
-        # `url: .` names the repository, and not all of its files.
-        uses_top_directory = "." in (config.get("path"), config.get("chart"))
-        texts = [text for text in find_strings(config) if uses_top_directory or _join(text)]
-        paths.add((text for text in texts if "\n" not in text), is_certain="repoURL" not in config)
-        paths.add(_APPLICATION_PATH.findall("\n".join(texts)), is_certain=False)
+        paths = _find_generic_paths(config)
+
+    # Users can list further paths in the deployment's metadata.
+    for listed in find_strings(deployment.metadata.get(READS_LABEL)):
+        paths.add((path.strip() for path in listed.split(",")), is_certain=True)
     return paths
 
 
 def list_required_paths(side: Side) -> list[str]:
-    """Return the chart, directory and values files of a config. An unknown value becomes `*`."""
-    variables = side.build_template_variables()
-    config = map_strings(side.agent_config, lambda text: _substitute(text, variables))
+    """Return the chart, directory and values files in one revision's config, which must exist."""
+    config = _substitute(side.agent_config, side.build_template_variables())
     paths = [get_field(config, *key.split(".")) for key in _PATH_KEYS]
-    directory = str(get_field(config, "repository", "path") or "")
-    var_files = (_join(directory, name) for name in find_strings(config.get("varFiles")))
-    return [*map(_join, find_strings(paths)), *var_files]
+    root_module = str(get_field(config, "repository", "path") or "")
+    return [*map(_join, find_strings(paths)), *_list_var_files(config, root_module)]
 
 
-def _substitute(template: str, variables: Mapping[str, Any]) -> Any:
-    """Replace expressions such as `{{ environment.name }}`. Any other expression becomes `*`."""
+def _find_generic_paths(config: JsonObject) -> ConfigPaths:
+    """Treat every string as a path, because each agent has different keys."""
+    texts = list(find_strings(config))
+    # `path: .` and `chart: .` cover all files, but `url: .` only identifies the repository.
+    if "." not in (config.get("path"), config.get("chart")):
+        texts = [text for text in texts if _join(text) != ""]
 
-    def look_up(expression: str) -> Any:
-        value: Any = variables
-        for key in expression.strip().removeprefix(".").split("."):
-            value = value.get(key) if isinstance(value, Mapping) else None
-        return "*" if value is None else value
+    paths = ConfigPaths()
+    is_this_repository = "repoURL" not in config
+    paths.add((text for text in texts if "\n" not in text), is_certain=is_this_repository)
+    paths.add(_APPLICATION_PATH.findall("\n".join(texts)), is_certain=False)
+    return paths
 
-    if match := _EXPRESSION.fullmatch(template):
-        return look_up(match[1])
-    return _EXPRESSION.sub(lambda match: str(look_up(match[1])), template)
+
+def _find_terraform_paths(
+    config: JsonObject, repository: JsonObject, files: ComparedFiles
+) -> ConfigPaths:
+    """List individual files: a module's directory may also have an unused `staging.tfvars`."""
+    root_module = _join(str(repository.get("path", "")))
+    is_this_repository = repository.get("url") == "."
+
+    paths = ConfigPaths()
+    paths.add(_list_var_files(config, root_module), is_certain=is_this_repository)
+    paths.add(_list_module_files(root_module, files), is_certain=is_this_repository)
+    if "*" in root_module:  # its files can't be listed
+        paths.add([root_module], is_certain=False)
+    return paths
+
+
+def _list_var_files(config: JsonObject, root_module: str) -> list[str]:
+    return [_join(root_module, name) for name in find_strings(config.get("varFiles"))]
 
 
 def _list_module_files(root_module: str, files: ComparedFiles) -> Iterator[str]:
-    """Yield the files of a Terraform module and of its local modules, and those that they name."""
-    pending, visited = [root_module], set[str]()
+    """Yield the files of a Terraform module and of its local modules, and those that they read."""
+    pending = [root_module]
+    visited = set[str]()
     while pending and len(visited) < _MAX_MODULES:
-        if (directory := pending.pop()) in visited:
+        directory = pending.pop()
+        if directory in visited:
             continue
         visited.add(directory)
+
         for name in filter(_MODULE_FILE.fullmatch, files.list_names(directory)):
-            yield _join(directory, name)
-            code = "\n".join(files.read(_join(directory, name)))
+            module_file = _join(directory, name)
+            yield module_file
+
+            code = "\n".join(files.read(module_file))  # of both revisions
             pending += (_join(directory, source) for source in _LOCAL_MODULE.findall(code))
             yield from (_join(directory, path) for path in _FILE_CALL.findall(code))
 
 
+def _make_variables(
+    deployment: Deployment, destination: tuple[Environment, Resource] | None
+) -> JsonObject:
+    if destination is None:
+        return {"deployment": deployment.to_dict()}
+
+    environment, resource = destination
+    # A variable with `values` depends on selectors, which aren't evaluated here.
+    defaults = {
+        variable.key: variable.default for variable in deployment.variables if not variable.values
+    }
+    return {
+        "deployment": deployment.to_dict(),
+        "environment": environment.to_dict(),
+        "resource": resource.to_dict(),
+        "variables": {**defaults, **resource.variables},
+    }
+
+
+def _substitute(config: JsonObject, variables: JsonObject) -> JsonObject:
+    """Replace expressions such as `{{ environment.name }}`. Any other expression becomes `*`."""
+
+    def look_up(expression: str) -> object:
+        value = get_field(variables, *expression.strip().removeprefix(".").split("."))
+        return "*" if value is None else value
+
+    def substitute_text(text: str) -> object:
+        if match := _EXPRESSION.fullmatch(text):
+            return look_up(match[1])  # keeps its type, such as a list of values files
+        return _EXPRESSION.sub(lambda match: str(look_up(match[1])), text)
+
+    substituted: JsonObject = map_strings(config, substitute_text)
+    return substituted
+
+
 def _join(*parts: str) -> str:
+    """Return a normalized path from the repository's root, which is ""."""
     path = posixpath.normpath(posixpath.join(*parts)).lstrip("/")
     return "" if path == "." else path

@@ -1,13 +1,23 @@
-"""Guess whether a file that no target reads is deployment input. If unsure, it is."""
+"""Guess whether a changed file is deployment input, and for which tool.
+
+If no plan reads `charts/web/values-new.yaml`, the report must warn about it. If none reads
+`README.md`, a warning would be noise. `classify_file` first rules out tests, docs and tool
+settings, and then takes the first clue that it finds:
+
+    the file's name       main.tf                                    Terraform
+    a file nearby         web/nginx.conf, by web/kustomization.yaml  Kustomize
+    the file's content    src/service.json, with an `apiVersion`     Kubernetes manifest
+
+A file that is wrongly ruled out can cause a false "No changes", so if in doubt, it's input.
+"""
 
 import posixpath
 import re
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from foretell.text.paths import list_parents
-from foretell.text.versions import VERSION
 
 
 class ComparedFiles(Protocol):
@@ -26,11 +36,11 @@ class ComparedFiles(Protocol):
         """Return whether a manifest, a script, a link or infrastructure code names a directory."""
 
     def name_renderer(self, file_name: str) -> str:
-        """Return the name of the renderer that such a file is written for, or ""."""
+        """Return the renderer for a file name, such as "Jsonnet" for `main.jsonnet`, or ""."""
 
 
 class InputType(StrEnum):
-    """What a file seems to be, as reports name it. A renderer's own files have its name instead."""
+    """The kinds of deployment input. The values appear in reports."""
 
     MANIFEST = "Kubernetes manifest"
     HELM = "Helm"
@@ -48,7 +58,10 @@ class InputType(StrEnum):
     OTHER_TOOL = "infrastructure code"
 
 
-FOLLOWED_TYPES = frozenset(
+FileType: TypeAlias = InputType | str
+"""An `InputType`, or a name from `ComparedFiles.name_renderer`."""
+
+INDIRECTLY_READ_TYPES = frozenset(
     {
         InputType.MANIFEST,
         InputType.HELM,
@@ -58,12 +71,18 @@ FOLLOWED_TYPES = frozenset(
         InputType.ENV,
     }
 )
-"""A Kubernetes target can read such a file although its config doesn't name it."""
+"""A render can reach these files through others, such as `../base` in a kustomization."""
 
 _WITHOUT_OBJECTS = frozenset(
     {
-        *(InputType.YAML, InputType.VALUES, InputType.ENV, InputType.CUE, InputType.TERRAGRUNT),
-        *(InputType.TERRAFORM, InputType.COMPOSE, InputType.OTHER_TOOL),
+        InputType.YAML,
+        InputType.VALUES,
+        InputType.ENV,
+        InputType.CUE,
+        InputType.TERRAGRUNT,
+        InputType.TERRAFORM,
+        InputType.COMPOSE,
+        InputType.OTHER_TOOL,
     }
 )
 
@@ -94,13 +113,15 @@ _CHART_TEST_DIRECTORIES = ("ci", "test", "tests", "unittest", "unittests")
 _DOCS_OR_CI_FILE = re.compile(
     r"(?:docs?|(?:.*/)?\.(?:github|gitlab|gitea|forgejo|circleci|buildkite|woodpecker))/.*"
 )
-"""Such a directory has unrelated YAML files, but it can also have a chart that is deployed."""
 _HIDDEN_SETTINGS = re.compile(
     r"""\.(?!argocd-source)[^./]*\.ya?ml
       | (?:.*/)?\.(?!helmignore)[^./]*(?:\.(?!ya?ml)\w+)?""",
     re.VERBOSE,
 )
-"""Most hidden files configure development tools. YAML in a subdirectory may be a deployer's."""
+"""Dotfiles that usually configure development tools: YAML at the top level, and others anywhere.
+
+Hidden YAML in a subdirectory, such as `hosts/nas/.stacks.yaml`, may configure a deployment.
+"""
 _NO_INPUT_NAME = re.compile(
     r""".*\.(?:md|mdx|rst|adoc|png|jpe?g|gif|svg|ico|pdf|drawio|example|sample)
       | .*\.(?:md|rst)\.gotmpl
@@ -114,101 +135,124 @@ _NO_INPUT_NAME = re.compile(
 )
 """Documentation, and the settings of tools that deploy nothing."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
-_PROGRAM_SUFFIXES = (".gotmpl", ".jsonnet", ".libsonnet")
-_HELMFILE_KEY = re.compile(r"(?m)^(?:releases|helmDefaults|helmfiles|templates|environments):")
-_VERSION_OR_DIGEST = re.compile(rf"{VERSION.pattern}|sha256:[0-9a-f]{{64}}")
-_AUTOMATION_MARKER = "$imagepolicy"
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
 _VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
 _VALUES_PATH = re.compile(r"(?:^|[/._-])values[/._-]")
 _API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
 _API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
-_OTHER_API = re.compile(r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/")
+_DEVELOPER_TOOL_API = re.compile(
+    r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/"
+)
 _COMPONENT_API = re.compile(r"(?:(?!kustomize)\w+\.config|apiserver|audit|kubeadm)\.k8s\.io/")
 _METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
 
 
-def may_have_objects(input_type: str) -> bool:
-    """Return whether files of this type can hold Kubernetes objects that Foretell could render."""
-    return input_type not in _WITHOUT_OBJECTS
-
-
-def changes_a_program(path: str, files: ComparedFiles) -> bool:
-    """Return whether more than versions change in a helmfile, in its templates or in Jsonnet.
-
-    Such a file may have branches that a plan doesn't take, and settings that no object shows.
-    """
-    before, after = files.read(path)
-    is_helmfile = "helmfile" in path and bool(_HELMFILE_KEY.search(f"{before}\n{after}"))
-    if not (path.endswith(_PROGRAM_SUFFIXES) or is_helmfile):
-        return False
-    return _VERSION_OR_DIGEST.sub("", before) != _VERSION_OR_DIGEST.sub("", after)
-
-
-def describe_image_automation(path: str, files: ComparedFiles) -> str:
-    """Return a note if a comment changes that tells Flux which new images to commit, or "".
-
-    Source: the Flux docs, "Image Update Automations", "Marking images for update".
-    """
-    before, after = map(_list_marked_lines, files.read(path))
-    if before == after:
-        return ""
-    return f"an `{_AUTOMATION_MARKER}` marker changes, so Flux may commit other images here"
-
-
-def _list_marked_lines(text: str) -> list[tuple[str, str]]:
-    """Return each marked field without its tag, and its marker."""
-    lines = (line.partition("#") for line in text.splitlines() if _AUTOMATION_MARKER in line)
-    return [
-        (code.partition("@")[0].rpartition(":")[0].strip(), marker) for code, _, marker in lines
-    ]
-
-
-def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
-    """Return what a file is, if a deployer's checkout may differ from Foretell's because of it.
-
-    `is_read` says whether a target reads the path.
-    Source: gitattributes(5), "Checking-out and checking-in".
-    """
-    if is_read and files.is_submodule(path):
-        return InputType.SUBMODULE
-    if posixpath.basename(path) != ".gitattributes":
-        return None
-    before, after = (set(text.splitlines()) for text in files.read(path))
-    words = {word.partition("=")[0] for line in after - before for word in line.split()}
-    return InputType.GIT_ATTRIBUTES if words & {"ident", "working-tree-encoding"} else None
-
-
-def classify_file(path: str, files: ComparedFiles) -> str | None:
-    """Return what a file is, or None if it's documentation, source code or CI configuration."""
+def classify_file(path: str, files: ComparedFiles) -> FileType | None:
+    """Return the type of a file, or None if it isn't deployment input."""
     name = posixpath.basename(path)
     if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
         return None
     if _is_chart_test(path, files):
         return None
+
     if _HIDDEN_SETTINGS.fullmatch(path):
+        # A dotfile needs strong evidence, such as an `apiVersion` or the name `.env`.
         content_type = _classify_content(path, files)
-        return (
-            None
-            if content_type in (InputType.YAML, InputType.VALUES, InputType.HELM)
-            else content_type
-        )
+        is_weak_guess = content_type in (InputType.YAML, InputType.VALUES, InputType.HELM)
+        return None if is_weak_guess else content_type
+
     if _DOCS_OR_CI_FILE.fullmatch(path):
-        tool = InputType.HELM if _VALUES_FILE.fullmatch(name) else _find_tool_nearby(path, files)
-        return tool if tool in (InputType.HELM, InputType.KUSTOMIZE) else None
+        # Most YAML here is unrelated. But `.gitlab/auto-deploy-values.yaml` is deployed, and so
+        # may be a chart or kustomization in `docs/deploy/`.
+        if _VALUES_FILE.fullmatch(name):
+            return InputType.HELM
+        nearby_tool = _find_tool_nearby(path, files)
+        return nearby_tool if nearby_tool in (InputType.HELM, InputType.KUSTOMIZE) else None
+
     if input_type := _classify_name(name, files):
         return input_type
-    neighbor_type = _find_tool_nearby(path, files)
+
+    nearby_tool = _find_tool_nearby(path, files)
     if _SOURCE_CODE.fullmatch(name):
-        # Programs for Pulumi or a CDK are source code too.
-        return neighbor_type if neighbor_type is InputType.OTHER_TOOL else None
-    if neighbor_type in (None, InputType.KUSTOMIZE) and _is_component_config(path, files):
+        # Source code is input only for Pulumi or a CDK, such as `index.ts` beside `Pulumi.yaml`.
+        return nearby_tool if nearby_tool is InputType.OTHER_TOOL else None
+    if nearby_tool in (None, InputType.KUSTOMIZE) and _is_component_config(path, files):
         return None
-    return neighbor_type or _classify_content(path, files)
+    return nearby_tool or _classify_content(path, files)
+
+
+def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
+    """Return the type of a file that can make the deployed checkout differ from Foretell's.
+
+    Foretell doesn't check out submodules, and some git attributes rewrite files during a checkout.
+    See "Checking-out and checking-in" in gitattributes(5).
+
+    Args:
+        is_read: Whether a plan reads the path.
+    """
+    if is_read and files.is_submodule(path):
+        return InputType.SUBMODULE
+    if posixpath.basename(path) != ".gitattributes":
+        return None
+
+    old_text, new_text = files.read(path)
+    added_lines = set(new_text.splitlines()) - set(old_text.splitlines())
+    attributes = {word.partition("=")[0] for line in added_lines for word in line.split()}
+    return InputType.GIT_ATTRIBUTES if attributes & {"ident", "working-tree-encoding"} else None
+
+
+def may_have_objects(input_type: FileType) -> bool:
+    """Return whether files of this type can hold Kubernetes objects that Foretell could render."""
+    return input_type not in _WITHOUT_OBJECTS
+
+
+def _classify_name(name: str, files: ComparedFiles) -> FileType | None:
+    tools = (tool for tool, pattern in _TOOL_FILES if pattern.fullmatch(name))
+    return files.name_renderer(name) or next(tools, None)
+
+
+def _find_tool_nearby(path: str, files: ComparedFiles) -> FileType | None:
+    """Return the tool of the nearest parent directory that has a file such as `Chart.yaml`."""
+    for directory in list_parents(path):
+        if directory == "":
+            break  # a top-level `main.tf` doesn't make the whole repository Terraform
+
+        for name in files.list_names(directory):
+            if _NO_INPUT_NAME.fullmatch(name):
+                continue  # `README.md.gotmpl` is no sign of a helmfile
+            if tool := _classify_name(name, files):
+                return tool
+    return None
+
+
+def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
+    """Classify a file that belongs to no tool, by its content or by a conventional name."""
+    name = posixpath.basename(path)
+    if _ENV_FILE.fullmatch(name):
+        return InputType.ENV
+    if files.is_submodule(path):
+        return InputType.SUBMODULE if files.is_referenced(path) else None
+
+    if name == "index.yaml" and _is_chart_index(path, files):
+        return None  # it has an `apiVersion`, but isn't a manifest
+    if any(map(_API_VERSION.search, files.read(path))):
+        return None if _is_for_developer_tool(path, files) else InputType.MANIFEST
+
+    extensions = name.split(".")[1:]  # `prod.yaml.j2` is YAML too
+    is_yaml = "yaml" in extensions or "yml" in extensions
+    is_application_source = "src" in path.split("/")  # `src/main/resources/application.yml`
+    if is_yaml and not is_application_source:
+        return InputType.VALUES if _VALUES_PATH.search(path) else InputType.YAML
+    if _VALUES_FILE.fullmatch(name):  # `envs/prod/values.json`
+        return InputType.HELM
+
+    # A chart at the top of the repository, which `_find_tool_nearby` skips.
+    is_in_chart = path.startswith(("templates/", "charts/", "files/"))
+    return InputType.HELM if is_in_chart and "Chart.yaml" in files.list_names("") else None
 
 
 def _is_component_config(path: str, files: ComparedFiles) -> bool:
-    """Return whether a file configures a program such as the kubelet, and has no API object."""
+    """Return whether a file is a KubeletConfiguration or the like, which is no API object."""
     text = "\n".join(files.read(path))
     versions = _API_VERSION_VALUE.findall(text)
     if not versions or _METADATA.search(text):
@@ -216,15 +260,17 @@ def _is_component_config(path: str, files: ComparedFiles) -> bool:
     return all(map(_COMPONENT_API.match, versions))
 
 
-def _is_for_other_api(path: str, files: ComparedFiles) -> bool:
-    """Return whether each `apiVersion` in a file belongs to a tool that deploys nothing."""
-    versions = [x for text in files.read(path) for x in _API_VERSION_VALUE.findall(text)]
-    return bool(versions) and all(map(_OTHER_API.match, versions))
+def _is_for_developer_tool(path: str, files: ComparedFiles) -> bool:
+    """Return whether each `apiVersion` in a file belongs to a tool such as Backstage or kind."""
+    old_text, new_text = files.read(path)
+    versions = _API_VERSION_VALUE.findall(old_text) + _API_VERSION_VALUE.findall(new_text)
+    return bool(versions) and all(map(_DEVELOPER_TOOL_API.match, versions))
 
 
 def _is_chart_index(path: str, files: ComparedFiles) -> bool:
     """Return whether a file lists the charts of a Helm repository, and has no object."""
-    text = "\n".join(("", *files.read(path)))
+    old_text, new_text = files.read(path)
+    text = f"\n{old_text}\n{new_text}"
     return "\nentries:" in text and "\ngenerated:" in text and "\nkind:" not in text
 
 
@@ -234,40 +280,3 @@ def _is_chart_test(path: str, files: ComparedFiles) -> bool:
         name in _CHART_TEST_DIRECTORIES and "Chart.yaml" in files.list_names(chart)
         for chart, name in map(posixpath.split, list_parents(path))
     )
-
-
-def _classify_name(name: str, files: ComparedFiles) -> str | None:
-    tools = (tool for tool, names in _TOOL_FILES if names.fullmatch(name))
-    return files.name_renderer(name) or next(tools, None)
-
-
-def _find_tool_nearby(path: str, files: ComparedFiles) -> str | None:
-    """Return the tool of the nearest directory around `path` that has a tool's files.
-
-    The top directory doesn't count, because it has everything else too.
-    """
-    for directory in list_parents(path):
-        names = (name for name in files.list_names(directory) if not _NO_INPUT_NAME.fullmatch(name))
-        types = (_classify_name(name, files) for name in names)
-        if directory and (input_type := next(filter(None, types), None)):
-            return input_type
-    return None
-
-
-def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
-    if _ENV_FILE.fullmatch(posixpath.basename(path)):
-        return InputType.ENV
-    if files.is_submodule(path):
-        return InputType.SUBMODULE if files.is_referenced(path) else None
-    if posixpath.basename(path) == "index.yaml" and _is_chart_index(path, files):
-        return None
-    if any(map(_API_VERSION.search, files.read(path))):
-        return None if _is_for_other_api(path, files) else InputType.MANIFEST
-    is_yaml = {"yaml", "yml"}.intersection(posixpath.basename(path).split(".")[1:])
-    if is_yaml and "src" not in path.split("/"):
-        return InputType.VALUES if _VALUES_PATH.search(path) else InputType.YAML
-    if _VALUES_FILE.fullmatch(posixpath.basename(path)):
-        return InputType.HELM
-    # A chart at the top of the repository.
-    is_in_chart = path.startswith(("templates/", "charts/", "files/"))
-    return InputType.HELM if is_in_chart and "Chart.yaml" in files.list_names("") else None

@@ -1,12 +1,22 @@
-"""Find the lines of the changed files that findings are about, and those that caused them."""
+"""Locate findings in the changed files, so that a report can link to a line.
+
+A finding is a problem in a rendered object, such as a change to a Deployment's immutable
+`spec.selector`. It can get two lines:
+
+- Its *field line* is where the object's manifest defines `spec.selector`.
+- Its *cause* is the edit that led to it, perhaps in another file. Renderers have no source maps, so
+  this is a text search: if `spec.selector.tier` becomes `edge`, the cause is the added line
+  `tier: edge` in a values file. If several lines match equally well, no cause is reported.
+"""
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 from pathlib import Path
+from typing import NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.model.commit import ChangedFile
@@ -17,138 +27,211 @@ from foretell.text.diff.fields import FieldChange, split_path
 from foretell.text.yaml.lines import ManifestLines
 
 _MAX_FILE_BYTES = 1024 * 1024
-_MAX_SEARCHES = 2000
-"""How many findings get a cause. Each target of a finding counts."""
-_MAX_FIELDS = 20
-_MIN_SIGNIFICANT_LENGTH = 3
-"""A shorter value, such as `1`, points to a line only together with its key."""
+_MAX_CAUSE_SEARCHES = 2000
+_MAX_FIELDS_PER_SEARCH = 20
+_MIN_DISTINCTIVE_LENGTH = 3
 _WORD = re.compile(r"[\w.-]+")
 
 
-class _Edit:
-    """A changed file. It's read when it's first needed."""
+class _Location(NamedTuple):
+    path: str
+    line: int
 
-    def __init__(self, path: str, base: Path, head: Path) -> None:
-        self.path, self._roots = path, (base, head)
 
-    @cached_property
-    def texts(self) -> tuple[str, ...]:
-        return tuple(_read(root, self.path) for root in self._roots)
+class _ObjectField(NamedTuple):
+    object_title: str
+    field: str
 
-    @cached_property
-    def new_lines(self) -> dict[int, set[str]]:
-        """The words of each line that may be new, by its number."""
-        old, new = (text.split("\n") for text in self.texts)
-        added = Counter(new) - Counter(old)
-        return {n: set(_WORD.findall(line)) for n, line in enumerate(new, 1) if line in added}
 
-    @cached_property
-    def _lines_by_word(self) -> dict[str, set[int]]:
-        lines = defaultdict[str, set[int]](set)
-        for number, words in self.new_lines.items():
-            for word in words:
-                lines[word].add(number)
-        return lines
-
-    @cached_property
-    def _objects(self) -> ManifestLines:
-        return ManifestLines(self.texts[1])
-
-    @cached_property
-    def first_changed_line(self) -> int:
-        """A line that exists in the new text, even if only the end is deleted."""
-        old, new = self.texts
-        lines = new.removesuffix("\n").split("\n")
-        pairs = enumerate(zip_longest(old.split("\n"), lines), start=1)
-        return min(next((number for number, (a, b) in pairs if a != b), 1), len(lines))
-
-    def find_words(self, words: Sequence[str]) -> set[int]:
-        """Return the new lines that have all of the words."""
-        found = [self._lines_by_word.get(word, set()) for word in words]
-        return set.intersection(*found) if found else set()
-
-    def find_field(self, title: str, field: str) -> int | None:
-        """Return the line of an object's field, if the file defines the object."""
-        kind, name = title.partition("/")[0], title.rpartition("/")[2]
-        return self._objects.find(kind, name, _list_steps(field))
+class _Cause(NamedTuple):
+    finding_message: str
+    line: int
 
 
 def locate_findings(
     files: Sequence[ChangedFile], targets: Iterable[TargetRollup], base: Path, head: Path
 ) -> tuple[ChangedFile, ...]:
-    """Add the line that caused each failure or breakage, where that is clear.
+    """Return the files with their `finding_lines` and `causes`.
 
-    Also add the line of each finding's field. Without one, use the file's first changed line.
+    Args:
+        targets: The planned clusters and applications, each with its changes and findings.
     """
-    edits = {file.path: _Edit(file.path, base, head) for file in files}
-    inputs = defaultdict[str, list[_Edit]](list)
+    targets = list(targets)
+    diffs = {file.path: _FileDiff(file.path, base, head) for file in files}
+    diffs_by_target: dict[str, list[_FileDiff]] = {}
     for file in files:
         for target_id in file.targets:
-            inputs[target_id].append(edits[file.path])
-    fields = defaultdict[str, dict[tuple[str, str], int]](dict)
-    urgent: list[tuple[Finding, TargetRollup]] = []
-    for rollup in targets:
-        urgent += ((x, rollup) for x in rollup.findings if x.severity is not Severity.NOTE)
-        for finding, path in pair_findings_with_files(rollup):
-            key = finding.object, finding.field
-            if (edit := edits.get(path)) and key not in fields[path]:
-                fields[path][key] = edit.find_field(*key) or edit.first_changed_line
-    causes = defaultdict[str, dict[tuple[str, int], None]](dict)
-    for finding, rollup in urgent[:_MAX_SEARCHES]:
-        if cause := _find_cause(finding, rollup, inputs[rollup.target.id]):
-            causes[cause[0]][finding.message, cause[1]] = None
-    return tuple(
-        replace(
-            file,
-            finding_lines=tuple((*key, line) for key, line in fields[file.path].items()),
-            causes=tuple(causes[file.path]),
+            diffs_by_target.setdefault(target_id, []).append(diffs[file.path])
+
+    field_lines = _locate_fields(targets, diffs)
+    causes = _locate_causes(targets, diffs_by_target)
+
+    # `ChangedFile` is stored, and holds plain tuples.
+    located = []
+    for file in files:
+        lines = tuple(
+            (title, field, line) for (title, field), line in field_lines[file.path].items()
         )
-        for file in files
-    )
+        unique_causes = dict.fromkeys((message, line) for message, line in causes[file.path])
+        located.append(replace(file, finding_lines=lines, causes=tuple(unique_causes)))
+    return tuple(located)
 
 
-def _find_cause(
-    finding: Finding, rollup: TargetRollup, edits: Sequence[_Edit]
-) -> tuple[str, int] | None:
-    """Return the only new line of the target's inputs that has a value that the finding is about.
+class _FileDiff:
+    """A changed file, read on first use. Line numbers start at 1 and refer to the new text."""
 
-    A line that also has the value's key is preferred. For a new object, it's the field's line.
-    """
-    with_key, without_key = set[tuple[str, int]](), set[tuple[str, int]]()
-    for field in list(_list_related_fields(finding, rollup))[:_MAX_FIELDS]:
+    def __init__(self, path: str, base: Path, head: Path) -> None:
+        self.path = path
+        self._base = base
+        self._head = head
+
+    def find_added_lines(self, words: Sequence[str]) -> set[_Location]:
+        """Return the added lines that contain all of the words."""
+        matches = [self._added_lines_by_word.get(word, set()) for word in words]
+        lines = set.intersection(*matches) if matches else set()
+        return {_Location(self.path, line) for line in lines}
+
+    def find_field_line(self, finding: Finding) -> int | None:
+        """Return the line of a finding's field, if the file defines its object."""
+        # The object is `Kind/name` or `Kind/namespace/name`.
+        kind = finding.object.partition("/")[0]
+        name = finding.object.rpartition("/")[2]
+        return self._manifest_lines.find(kind, name, _split_field(finding.field))
+
+    @cached_property
+    def added_lines(self) -> dict[int, str]:
+        """The added lines by number. If one duplicates an old line, all its copies count."""
+        new_lines = self._new_text.split("\n")
+        added = Counter(new_lines) - Counter(self._old_text.split("\n"))
+        return {number: line for number, line in enumerate(new_lines, start=1) if line in added}
+
+    @cached_property
+    def first_changed_line(self) -> int:
+        old_lines = self._old_text.split("\n")
+        new_lines = self._new_text.removesuffix("\n").split("\n")
+        for number, (old, new) in enumerate(zip_longest(old_lines, new_lines), start=1):
+            if old != new:
+                return min(number, len(new_lines))  # the last line, if only the end is deleted
+        return 1
+
+    @cached_property
+    def _added_lines_by_word(self) -> dict[str, set[int]]:
+        lines = defaultdict[str, set[int]](set)
+        for number, line in self.added_lines.items():
+            for word in _WORD.findall(line):
+                lines[word].add(number)
+        return lines
+
+    @cached_property
+    def _manifest_lines(self) -> ManifestLines:
+        return ManifestLines(self._new_text)
+
+    @cached_property
+    def _old_text(self) -> str:
+        return _read(self._base, self.path)
+
+    @cached_property
+    def _new_text(self) -> str:
+        return _read(self._head, self.path)
+
+
+def _locate_fields(
+    targets: Sequence[TargetRollup], diffs: Mapping[str, _FileDiff]
+) -> defaultdict[str, dict[_ObjectField, int]]:
+    """Return the field lines by file. If a field isn't found, use the first changed line."""
+    lines = defaultdict[str, dict[_ObjectField, int]](dict)
+    for rollup in targets:
+        for finding, path in pair_findings_with_files(rollup):
+            diff = diffs.get(path)
+            field = _ObjectField(finding.object, finding.field)
+            if diff and field not in lines[path]:
+                lines[path][field] = diff.find_field_line(finding) or diff.first_changed_line
+    return lines
+
+
+def _locate_causes(
+    targets: Sequence[TargetRollup], diffs_by_target: Mapping[str, Sequence[_FileDiff]]
+) -> defaultdict[str, list[_Cause]]:
+    """Return the causes by file. Only the files that a finding's target reads are searched."""
+    serious_findings = [
+        (finding, rollup)
+        for rollup in targets
+        for finding in rollup.findings
+        if finding.severity is not Severity.NOTE
+    ]
+    causes = defaultdict[str, list[_Cause]](list)
+    for finding, rollup in serious_findings[:_MAX_CAUSE_SEARCHES]:
+        diffs = diffs_by_target.get(rollup.target.id, ())
+        candidates = _search_new_values(finding, rollup, diffs)
+        if not candidates:
+            candidates = _search_new_object(finding, rollup, diffs)
+        if len(candidates) == 1:
+            (location,) = candidates
+            causes[location.path].append(_Cause(finding.message, location.line))
+    return causes
+
+
+def _search_new_values(
+    finding: Finding, rollup: TargetRollup, diffs: Sequence[_FileDiff]
+) -> set[_Location]:
+    """Return the added lines with a related field's key and new value, or else with the value."""
+    with_key = set[_Location]()
+    with_value = set[_Location]()
+    for field in list(_list_related_fields(finding, rollup))[:_MAX_FIELDS_PER_SEARCH]:
         value = str(field.new).lower() if isinstance(field.new, bool) else str(field.new)
-        words, key = _WORD.findall(value), _WORD.findall(" ".join(_list_steps(field.path)[-1:]))
-        is_significant = isinstance(field.new, str | int) and not isinstance(field.new, bool)
-        for edit in edits if words and field.new is not None else ():
-            with_key |= {(edit.path, line) for line in edit.find_words(words + key)}
-            if is_significant and len(value) >= _MIN_SIGNIFICANT_LENGTH:
-                without_key |= {(edit.path, line) for line in edit.find_words(words)}
-    lines = with_key or without_key or set(_find_new_field(finding, rollup, edits))
-    return lines.pop() if len(lines) == 1 else None
+        value_words = _WORD.findall(value)
+        if field.new is None or not value_words:
+            continue
+
+        keys = _split_field(field.path)
+        key_words = _WORD.findall(keys[-1]) if keys else []
+        # A value such as `1` or `true` identifies a line only together with its key.
+        is_text_or_integer = isinstance(field.new, str | int) and not isinstance(field.new, bool)
+        is_distinctive = is_text_or_integer and len(value) >= _MIN_DISTINCTIVE_LENGTH
+        for diff in diffs:
+            with_key |= diff.find_added_lines(value_words + key_words)
+            if is_distinctive:
+                with_value |= diff.find_added_lines(value_words)
+    return with_key or with_value
+
+
+def _search_new_object(
+    finding: Finding, rollup: TargetRollup, diffs: Sequence[_FileDiff]
+) -> set[_Location]:
+    """Return the field line in a new object, which has no field changes to search for."""
+    paths = {
+        change.file
+        for change in rollup.resources
+        if change.title == finding.object and not change.fields
+    }
+    locations = set()
+    for diff in diffs:
+        line = diff.find_field_line(finding) if diff.path in paths else None
+        if line and line in diff.added_lines:
+            locations.add(_Location(diff.path, line))
+    return locations
 
 
 def _list_related_fields(finding: Finding, rollup: TargetRollup) -> Iterator[FieldChange]:
-    """Yield the changes in the finding's field, and those of the values that its message quotes."""
-    quoted, steps = set(finding.message.split("`")[1::2]), _list_steps(finding.field)
+    """Yield the changes within the finding's field, and those of values that its message quotes."""
+    quoted = set(finding.message.split("`")[1::2])  # the texts between backticks
+    keys = _split_field(finding.field)
     for change in rollup.resources:
-        is_own = change.title == finding.object and bool(steps)
+        has_field = change.title == finding.object and bool(keys)
         for field in change.fields:
-            is_quoted = any(isinstance(x, str) and x in quoted for x in (field.old, field.new))
-            if is_quoted or (is_own and _list_steps(field.path)[: len(steps)] == steps):
+            values = (field.old, field.new)
+            is_quoted = any(isinstance(value, str) and value in quoted for value in values)
+            if is_quoted or (has_field and _split_field(field.path)[: len(keys)] == keys):
                 yield field
 
 
-def _find_new_field(
-    finding: Finding, rollup: TargetRollup, edits: Sequence[_Edit]
-) -> Iterator[tuple[str, int]]:
-    paths = {x.file for x in rollup.resources if x.title == finding.object and not x.fields}
-    for edit in (edit for edit in edits if edit.path in paths):
-        if (line := edit.find_field(finding.object, finding.field)) and line in edit.new_lines:
-            yield edit.path, line
+def _split_field(field: str) -> list[str]:
+    """Split the path of a field into plain keys.
 
-
-def _list_steps(field: str) -> list[str]:
-    return [step.removeprefix(".").strip('["]') for step in split_path(field)]
+    >>> _split_field("spec.containers[web].image")
+    ['spec', 'containers', 'web', 'image']
+    """
+    return [segment.removeprefix(".").strip('["]') for segment in split_path(field)]
 
 
 def _read(root: Path, path: str) -> str:
