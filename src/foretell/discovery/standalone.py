@@ -17,7 +17,7 @@ from foretell.discovery.references import simplify
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import build_graph, build_targets_at
-from foretell.engine.outcomes.assumptions import describe_revisions
+from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file

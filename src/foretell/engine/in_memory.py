@@ -12,7 +12,8 @@ from functools import partial
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.evaluation import evaluate_response
-from foretell.engine.outcomes.rules import PolicyGate, apply_policies
+from foretell.engine.outcomes.rule_selection import apply_policies
+from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.steps.fan_out import build_targets
 from foretell.engine.steps.invoke import Requeue, abandon_invocation, run_attempt
 from foretell.engine.steps.submit import Submission, make_plan

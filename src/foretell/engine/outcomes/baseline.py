@@ -1,7 +1,13 @@
-"""Say what an outcome was compared with, and which of its changes a pull request doesn't cause.
+"""Record the *baseline* of a diff, its old side, and warn if the diff has unrelated changes.
 
-A server compares with what is deployed (RFC 0004). So a diff can have more than the pull request's
-own changes, for two reasons: its branch is behind the target branch, or the deployment is.
+A server compares a pull request with the deployed version (RFC 0004). So a diff can show changes
+that the pull request doesn't make:
+
+    main:  A ──── B ──── C
+                  └───── pull request
+
+- If A is deployed, the diff includes B, which is merged but not deployed.
+- If C is deployed, and the pull request is planned without merging C, the diff seems to undo C.
 """
 
 from dataclasses import replace
@@ -22,21 +28,25 @@ from foretell.text.wording import abbreviate_hashes
 async def find_target_branch(forge: Forge | None, request: PlanRequest) -> TargetBranch | None:
     """Return the target branch of the request's pull request as it is now, or None if unknown.
 
-    An error of the forge is only logged, because a plan is useful without this answer.
+    An error from the forge (GitHub) is only logged, because a plan is useful without the branch.
     """
-    webhook, branch = request.webhook, None
+    webhook = request.webhook
+    branch = None
     if forge and request.github:
         try:
-            branch = await _ask_forge(forge, request.github, webhook.base_branch)
+            branch = await _fetch_branch(forge, request.github, webhook.base_branch)
         except ForetellError as error:
             get_log().warning("target_branch.unknown", error=error.message)
     if branch is None and webhook.merge_base:
         branch = TargetBranch(webhook.base_branch, webhook.merge_base)
-    # A request to the API gets exactly the commit that it names.
-    return branch and replace(branch, plans_merge=bool(webhook.pull_request_key))
+    if branch is None:
+        return None
+
+    # Only a webhook plans the result of the merge. An API request gets the commit that it names.
+    return replace(branch, plans_merge=bool(webhook.pull_request_key))
 
 
-async def _ask_forge(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
+async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
     if not name and head.pr_number:
         pull_request = await forge.get_pull_request(head.owner, head.repo, head.pr_number)
         name = pull_request.base if pull_request else ""
@@ -46,12 +56,12 @@ async def _ask_forge(forge: Forge, head: CommitRef, name: str) -> TargetBranch |
 
 
 def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
-    """Add the baseline, and notes on foreign changes, to an outcome and its applications."""
+    """Add the baseline, and notes on unrelated changes, to an outcome and its applications."""
     compared = done.compared
     if compared.baseline is None:
-        baseline, version = _choose_baseline(compared, context, agent)
-        compared = replace(compared, baseline=baseline, version=version)
-    notes = _explain_foreign_changes(compared, context)
+        compared = _fill_in_baseline(compared, context, agent)
+
+    notes = _explain_unrelated_changes(compared, context)
     applications = {
         name: _add_to_outcome(application, compared, notes)
         for name, application in done.applications.items()
@@ -59,28 +69,36 @@ def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
     return replace(_add_to_outcome(done, compared, notes), applications=applications)
 
 
-def _choose_baseline(
+def _fill_in_baseline(
     compared: ComparedRevisions, context: DispatchContext, agent: Agent
-) -> tuple[Baseline | None, str]:
+) -> ComparedRevisions:
     if agent.detects_drift:
-        return Baseline.LIVE, ""
+        return replace(compared, baseline=Baseline.LIVE, version="")
     if context.base:
-        return Baseline.BASE, context.base.revision
-    if context.current is None:
+        return replace(compared, baseline=Baseline.BASE, version=context.base.revision)
+
+    current = context.current
+    if current is None:
         is_live = agent.reads_live_state(context.side.agent_config)
-        return Baseline.LIVE if is_live else None, ""
-    if context.current.is_merge_base:
-        return Baseline.BASE, compared.merged_into or context.current.version.tag
-    return Baseline.DEPLOYED, context.current.version.tag
+        return replace(compared, baseline=Baseline.LIVE if is_live else None, version="")
+    if current.is_merge_base:  # no deployed version is recorded
+        version = compared.merged_into or current.version.tag
+        return replace(compared, baseline=Baseline.BASE, version=version)
+    return replace(compared, baseline=Baseline.DEPLOYED, version=current.version.tag)
 
 
-def _explain_foreign_changes(
+def _explain_unrelated_changes(
     compared: ComparedRevisions, context: DispatchContext
 ) -> list[Diagnostic]:
-    branch, head = context.target_branch, context.head
-    if not (branch and head and is_same_commit(compared.proposed_commit, head.sha)):
+    branch = context.target_branch
+    head = context.head
+    if branch is None or head is None:
         return []
+    if not is_same_commit(compared.proposed_commit, head.sha):
+        return []  # the agent hasn't rendered the pull request's commit
+
     notes = []
+    # The newest commit of the target branch that the plan includes.
     newest_planned = compared.merged_into or branch.merge_base
     if branch.tip and newest_planned != branch.tip:
         detail = (
@@ -88,8 +106,10 @@ def _explain_foreign_changes(
             f"from this plan, and can show as undone. Merge {branch.name} into it, or rebase it"
         )
         notes.append(Diagnostic(Reason.BEHIND, detail))
+
     up_to_date = (newest_planned, branch.tip, compared.proposed_commit)
-    if compared.baseline is Baseline.DEPLOYED and compared.current_commit not in ("", *up_to_date):
+    is_outdated = bool(compared.current_commit) and compared.current_commit not in up_to_date
+    if compared.baseline is Baseline.DEPLOYED and is_outdated:
         detail = (
             f"the deployed version {abbreviate_hashes(compared.version)} isn't the newest commit "
             f"of {branch.name}, so the diff includes any changes that are merged but not deployed"
@@ -99,9 +119,11 @@ def _explain_foreign_changes(
 
 
 def _add_to_outcome(done: Done, compared: ComparedRevisions, notes: list[Diagnostic]) -> Done:
+    # If no object changes, there are no undeployed changes to explain, even if Helm values differ.
     results = [result for result in done.results if result.kind != VALUES]
     if all(result.has_changes is False for result in results):
         notes = [note for note in notes if note.reason is not Reason.NOT_DEPLOYED]
+
     if not (notes and done.is_affected):
         return replace(done, compared=compared)
     return replace(done, compared=compared, diagnostics=(*notes, *done.diagnostics))

@@ -1,4 +1,11 @@
-"""Make the verdicts on an agent's response. That happens once, here, in memory and on a server."""
+"""Turn an agent's response into verdicts, which decide whether a pull request's check passes.
+
+A response is either `Done`, with diffs, or a `FinalStatus`, if the agent failed or couldn't plan.
+Verdicts come from the team's policy rules, and from *findings*: problems that the built-in checks
+detect, such as a change to an immutable field. Each application of a cluster gets its own.
+
+Local plans and the server both use this module, so they reach the same verdicts (ADR 51).
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -17,7 +24,7 @@ from foretell.model.verdict import Verdict, evaluate_findings
 
 @dataclass(frozen=True, slots=True)
 class EvaluatedResponse:
-    """A response as it's saved, its verdicts, and its applications with theirs."""
+    """A response that is ready to save. `verdicts` doesn't include those of the applications."""
 
     response: Done | FinalStatus
     verdicts: tuple[Verdict, ...]
@@ -30,12 +37,13 @@ async def evaluate_response(
     context: DispatchContext,
     response: Done | FinalStatus,
 ) -> EvaluatedResponse:
-    """Return the verdicts of the findings and of the rules. Only `policies` need a `gate`."""
+    """Evaluate the rules and the findings. `gate` may be None if there are no policies."""
     response = apply_assumption(context, response)
+    applications: list[PlannedApplication] = []
     if isinstance(response, Done):
-        response = _add_names(response, context)
+        response = _add_display_names(response, context)
         context = replace(context, observed_version=response.observed_version)
-    applications = list_applications(context, response) if isinstance(response, Done) else []
+        applications = list_applications(context, response)
 
     rule_verdicts: tuple[Verdict, ...] = ()
     if policies:
@@ -46,7 +54,8 @@ async def evaluate_response(
     if isinstance(response, FinalStatus):
         return EvaluatedResponse(response, rule_verdicts)
 
-    # The findings come second, so that a revert doesn't get past a rule that reads them.
+    # Amend the findings only after the rules have run. Otherwise, a revert could bypass a rule that
+    # reads them.
     evaluated_applications = []
     for application in applications:
         done = _amend_findings(
@@ -54,12 +63,14 @@ async def evaluate_response(
         )
         verdicts = (*evaluate_findings(done.results, done.diagnostics), *application.verdicts)
         evaluated_applications.append(replace(application, done=done, verdicts=verdicts))
+
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
     verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
     return EvaluatedResponse(done, verdicts, evaluated_applications)
 
 
-def _add_names(done: Done, context: DispatchContext) -> Done:
+def _add_display_names(done: Done, context: DispatchContext) -> Done:
+    """Add the display names that auto-discovery has stored in the resource's metadata."""
     names = TargetNames.from_metadata(context.side.resource.get("metadata", {}))
     if names is None:
         return done
@@ -70,11 +81,15 @@ def _add_names(done: Done, context: DispatchContext) -> Done:
 
 
 def _amend_findings(done: Done, identifier: str, amendments: Sequence[Amendment]) -> Done:
+    """Replace the findings that git history has reassessed, such as those of a revert."""
     replacements = {
-        item.finding: item.replacement for item in amendments if item.identifier == identifier
+        amendment.finding: amendment.replacement
+        for amendment in amendments
+        if amendment.identifier == identifier
     }
     if not replacements:
         return done
+
     results = []
     for result in done.results:
         findings = [replacements.get(finding, finding) for finding in result.findings]

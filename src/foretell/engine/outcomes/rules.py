@@ -1,33 +1,32 @@
-"""Evaluate the policy rules on real values, and mask their messages. Every rule gets a verdict.
+"""Evaluate the policy rules (Rego) on an agent's results, and return a verdict for each rule.
 
-This is part of the step `invoke`, because real values exist only in its memory (ADR 16).
+Rules fail closed: if a rule or the rule engine fails, the verdict is an error, and never a pass
+(ADR 11). A mandatory rule also doesn't pass silently if a part of the change is unknown.
+
+Rules get the unmasked values, which are never stored (ADR 16). So they run right after the agent,
+in the same process, and their messages are masked here.
 """
 
 import asyncio
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
 from foretell.engine.store.rows import (
     FinalStatus,
     PlannedApplication,
-    PlannedInvocation,
-    PlannedTarget,
 )
 from foretell.errors import ForetellError
-from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.context import ComparisonMode, DispatchContext, TargetIdentity
+from foretell.inventory.selectors import Selectors
+from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity
 from foretell.model.inventory import Policy
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Status
-from foretell.model.target import SelectorMatcher
 from foretell.model.verdict import (
     Denial,
     Rule,
     Verdict,
-    find_rules,
     make_errored_verdicts,
-    make_skipped_verdict,
     merge_verdicts,
     require_complete_input,
 )
@@ -40,21 +39,16 @@ from foretell.text.wording import shorten
 
 _ATTEMPTS = 3
 _MAX_ERROR_CHARACTERS = 1_000
-_MAX_APPLICATION_EVALUATIONS = 4
-_WHOLE_SIDE = re.compile(r"\b(?:current|proposed)\b")
-"""The keys of the policy input that have unchanged objects."""
-
-
-def needs_validation(done: Done) -> bool:
-    """Return whether policy rules must be evaluated on the outcome's own results."""
-    return done.is_affected and not done.failure and not done.matches_target_branch
+_MAX_CONCURRENT_EVALUATIONS = 4
 
 
 @dataclass(frozen=True, slots=True)
 class PolicyGate:
-    """Evaluates policies on the results of an invocation.
+    """Evaluates policies on the results for one target, such as a cluster or a Terraform stack.
 
-    Parsing large manifests takes seconds, so it runs in `isolation`.
+    Attributes:
+        validator: The rule engine, usually OPA.
+        isolation: Builds the rules' input, because parsing large manifests takes seconds.
     """
 
     validator: Validator
@@ -68,56 +62,62 @@ class PolicyGate:
         done: Done | FinalStatus,
         applications: Sequence[PlannedApplication],
     ) -> tuple[tuple[Verdict, ...], list[PlannedApplication]]:
-        """Return the verdicts on `done` and on each application. All have the same policies."""
+        """Return the target's verdicts, and its applications with theirs under the same rules."""
         if isinstance(done, FinalStatus):
             return await self._evaluate_unplanned(policies, context, done), []
-        slots = asyncio.Semaphore(_MAX_APPLICATION_EVALUATIONS)
+
+        slots = asyncio.Semaphore(_MAX_CONCURRENT_EVALUATIONS)
 
         async def evaluate_if_needed(outcome: Done) -> tuple[Verdict, ...]:
-            if not needs_validation(outcome):
+            # A failure blocks already. In the other cases, the pull request changes nothing here.
+            if outcome.failure or not outcome.is_affected or outcome.matches_target_branch:
                 return ()
             async with slots:
                 return await self.evaluate(policies, context, outcome)
 
         outcomes = (done, *(application.done for application in applications))
-        verdicts, *application_verdicts = await asyncio.gather(*map(evaluate_if_needed, outcomes))
+        target_verdicts, *application_verdicts = await asyncio.gather(
+            *map(evaluate_if_needed, outcomes)
+        )
         pairs = zip(applications, application_verdicts, strict=True)
-        return verdicts, [
+        return target_verdicts, [
             replace(application, verdicts=verdicts) for application, verdicts in pairs
         ]
 
     async def evaluate(
         self, policies: Sequence[Policy], context: DispatchContext, done: Done
     ) -> tuple[Verdict, ...]:
-        """Return a masked verdict for each rule that applies under an identity of the target."""
-        identities = (context.identity, *context.base_identities)
-        all_rules = await select_rules(self.selectors, policies, identities)
-        verdicts: list[Verdict] = []
-        for identity, rules in zip(identities, all_rules, strict=True):
-            if rules:
-                verdicts += await self._evaluate_as(rules, _with_identity(context, identity), done)
+        """Return a masked verdict for each rule that applies to the target.
+
+        If a pull request edits the target's names or metadata, its *identity*, the rules run under
+        both the old and the new one, and the worse verdict counts (ADR 30).
+        """
+        identities = _list_identities(context)
+        rules_per_identity = await select_rules(self.selectors, policies, identities)
+
+        verdicts = []
+        for identity, rules in zip(identities, rules_per_identity, strict=True):
+            if not rules:
+                continue
+            rule_context = _with_identity(context, identity)
+            unmasked = await self._evaluate_with_retries(rules, rule_context, done.results)
+            masked = await asyncio.to_thread(_mask_verdicts, unmasked, rule_context, done.results)
+            for verdict, rule in zip(masked, rules, strict=True):
+                checked = verdict if done.is_complete else require_complete_input(verdict, rule)
+                verdicts.append(replace(checked, rule_digest=rule.digest()))
         return merge_verdicts(verdicts)
 
     async def _evaluate_unplanned(
         self, policies: Sequence[Policy], context: DispatchContext, final: FinalStatus
     ) -> tuple[Verdict, ...]:
-        # An error fails the check already. Only a plan of two revisions has affected targets.
-        if final.status is Status.ERRORED or context.mode is ComparisonMode.VERSIONS:
-            return ()
-        identities = (context.identity, *context.base_identities)
-        return _make_skipped_verdicts(await select_rules(self.selectors, policies, identities))
+        """Return the verdicts on a target without results, such as one that its agent refuses."""
+        if final.status is Status.ERRORED:
+            return ()  # the error already fails the check
+        if context.mode is ComparisonMode.VERSIONS:
+            return ()  # without two revisions to compare, nothing shows that it's affected
 
-    async def _evaluate_as(
-        self, rules: Sequence[Rule], context: DispatchContext, done: Done
-    ) -> list[Verdict]:
-        verdicts = await self._evaluate_with_retries(rules, context, done.results)
-        masked = await asyncio.to_thread(_mask_verdicts, verdicts, context, done.results)
-        if not done.is_complete:
-            masked = list(map(require_complete_input, masked, rules))
-        return [
-            replace(verdict, rule_digest=rule.digest())
-            for verdict, rule in zip(masked, rules, strict=True)
-        ]
+        rules_per_identity = await select_rules(self.selectors, policies, _list_identities(context))
+        return make_skipped_verdicts(rules_per_identity)
 
     async def _evaluate_with_retries(
         self, rules: Sequence[Rule], context: DispatchContext, results: Sequence[KindResult]
@@ -140,60 +140,59 @@ class PolicyGate:
         try:
             policy_input = await self.isolation.run(make_policy_input, context, results)
         except ForetellError as error:
-            failing_rules = [replace(rule, error=rule.error or error.message) for rule in rules]
-            return await evaluate_rules(self.validator, failing_rules, {})
+            return tuple(_make_errored_verdict(rule, rule.error or error.message) for rule in rules)
         return await evaluate_rules(self.validator, rules, policy_input)
 
 
+async def evaluate_rules(
+    validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
+) -> tuple[Verdict, ...]:
+    """Return an unmasked verdict for each rule, in order. Rules with an `error` aren't evaluated.
+
+    Errors of the rule engine propagate.
+    """
+    valid_rules = [rule for rule in rules if not rule.error]
+    verdicts = tuple(await validator.evaluate(valid_rules, policy_input)) if valid_rules else ()
+
+    expected = [(rule.policy, rule.name) for rule in valid_rules]
+    if [(verdict.policy, verdict.rule) for verdict in verdicts] != expected:
+        verdicts = make_errored_verdicts(
+            valid_rules, "the rule engine did not return a verdict for each rule"
+        )
+
+    valid_verdicts = iter(verdicts)
+    return tuple(
+        _make_errored_verdict(rule, rule.error) if rule.error else next(valid_verdicts)
+        for rule in rules
+    )
+
+
+def _make_errored_verdict(rule: Rule, message: str) -> Verdict:
+    (verdict,) = make_errored_verdicts([rule], message)
+    return verdict
+
+
+def _list_identities(context: DispatchContext) -> tuple[TargetIdentity, ...]:
+    return (context.identity, *context.base_identities)
+
+
 def _with_identity(context: DispatchContext, identity: TargetIdentity) -> DispatchContext:
-    current, proposed = (
-        side
-        and replace(
+    def relabel(side: Side | None) -> Side | None:
+        if side is None:
+            return None
+        return replace(
             side,
             deployment=identity.deployment,
             environment=identity.environment,
             resource=identity.resource,
         )
-        for side in (context.current, context.proposed)
+
+    return replace(
+        context,
+        agent=identity.agent,
+        current=relabel(context.current),
+        proposed=relabel(context.proposed),
     )
-    return replace(context, agent=identity.agent, current=current, proposed=proposed)
-
-
-async def apply_policies(
-    selectors: Selectors, policies: Sequence[Policy], targets: Sequence[PlannedTarget]
-) -> tuple[PlannedTarget, ...]:
-    """Return the targets, ready for the rules of a plan of two revisions.
-
-    Skipped invocations get their verdicts, and the others are told what the mandatory rules need.
-    """
-    invocations = (invocation for target in targets for invocation in target.invocations)
-    identities = [identity for invocation in invocations for identity in invocation.skipped_as]
-    all_rules = iter(await select_rules(selectors, policies, identities) if identities else ())
-    mandatory = [rule for item in policies for rule in item.rules if rule.mandatory]
-    needs_all_objects = any(_WHOLE_SIDE.search(rule.rego) for rule in mandatory)
-
-    def prepare(invocation: PlannedInvocation) -> PlannedInvocation:
-        if invocation.skipped_as:
-            rules = [next(all_rules) for _ in invocation.skipped_as]
-            return replace(invocation, verdicts=_make_skipped_verdicts(rules))
-        context = invocation.context
-        if mandatory and context and context.mode is ComparisonMode.REVISIONS:
-            context = replace(
-                context, needs_all_objects=needs_all_objects, has_mandatory_rules=True
-            )
-            return replace(invocation, context=context)
-        return invocation
-
-    if not (identities or mandatory):
-        return tuple(targets)
-    return tuple(
-        replace(item, invocations=tuple(map(prepare, item.invocations))) for item in targets
-    )
-
-
-def _make_skipped_verdicts(all_rules: Sequence[Sequence[Rule]]) -> tuple[Verdict, ...]:
-    mandatory = (rule for rules in all_rules for rule in rules if rule.mandatory)
-    return merge_verdicts(map(make_skipped_verdict, mandatory))
 
 
 def _mask_verdicts(
@@ -207,64 +206,13 @@ def _mask_verdicts(
         # Not `mask_value`, which would take `Secret db-password: no label` for a key and its value.
         return secrets.mask_text(secrets.mask_copies(message))
 
-    return [
-        replace(
-            verdict,
-            denials=tuple(
-                Denial(mask(denial.message), secrets.mask_value(denial.details))
-                for denial in verdict.denials
-            ),
-            warnings=tuple(map(mask, verdict.warnings)),
-            message=verdict.message and shorten(mask(verdict.message), _MAX_ERROR_CHARACTERS),
+    masked = []
+    for verdict in verdicts:
+        denials = tuple(
+            Denial(mask(denial.message), secrets.mask_value(denial.details))
+            for denial in verdict.denials
         )
-        for verdict in verdicts
-    ]
-
-
-async def select_rules(
-    selectors: Selectors, policies: Sequence[Policy], identities: Sequence[TargetIdentity]
-) -> list[tuple[Rule, ...]]:
-    """Return for each identity the rules of every policy that applies to it.
-
-    A policy also applies if its selector depends on a missing key, such as one that a resource's
-    metadata doesn't have. Otherwise, leaving out the key would disable the policy.
-    """
-    scopes = [identity.to_dict() for identity in identities]
-    if not any(policy.selector for policy in policies):  # saves a call to the sandbox
-        return _find_rules_by_scope(policies, scopes, make_matcher())
-    return await selectors.run(_find_rules_by_scope, policies, scopes, on_missing_key=True)
-
-
-def _find_rules_by_scope(
-    policies: Sequence[Policy], scopes: Sequence[JsonObject], matches: SelectorMatcher
-) -> list[tuple[Rule, ...]]:
-    return [find_rules(policies, scope, matches) for scope in scopes]
-
-
-async def evaluate_rules(
-    validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
-) -> tuple[Verdict, ...]:
-    """Return a verdict for each rule, in order. Rules with an `error` aren't evaluated.
-
-    Errors of the rule engine propagate.
-    """
-    valid_rules = [rule for rule in rules if not rule.error]
-    verdicts = await _call_rule_engine(validator, valid_rules, policy_input) if valid_rules else ()
-    engine_verdicts = iter(verdicts)
-    return tuple(
-        make_errored_verdicts([rule], rule.error)[0] if rule.error else next(engine_verdicts)
-        for rule in rules
-    )
-
-
-async def _call_rule_engine(
-    validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
-) -> tuple[Verdict, ...]:
-    """Return the engine's verdicts, or errored ones if they don't match `rules` one to one."""
-    verdicts = tuple(await validator.evaluate(rules, policy_input))
-    evaluated_rules = [(verdict.policy, verdict.rule) for verdict in verdicts]
-    if evaluated_rules != [(rule.policy, rule.name) for rule in rules]:
-        return make_errored_verdicts(
-            rules, "the rule engine did not return a verdict for each rule"
-        )
-    return verdicts
+        warnings = tuple(map(mask, verdict.warnings))
+        message = verdict.message and shorten(mask(verdict.message), _MAX_ERROR_CHARACTERS)
+        masked.append(replace(verdict, denials=denials, warnings=warnings, message=message))
+    return masked

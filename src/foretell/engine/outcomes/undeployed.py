@@ -6,8 +6,11 @@ main, then every pull request shows main's changes, even one that only edits the
     deployed ──── main deletes a ConfigMap ──── the pull request edits the README
 
 So for the webhook's plans, the agent also compares the pull request with its target branch. If the
-two are provably equal, the target keeps its diff, but no rule, finding or error of that target
-blocks the check. Without a proof, the target is evaluated against the deployed version.
+two are provably equal for a cluster or application, it's *exempt*: it keeps its diff, but none of
+its rules, findings or errors block the check. Without a proof, it's evaluated as usual.
+
+Throughout this module, `response` and `outcome` are diffs against the deployed version, and
+`comparison` is the diff against the target branch.
 """
 
 import asyncio
@@ -42,6 +45,8 @@ async def exempt_undeployed_changes(
 
     if isinstance(response, Done):
         return _exempt_unchanged_applications(response, comparison)
+
+    # The plan has failed, which isn't the pull request's fault if it changes nothing here.
     if all(map(_is_unchanged, _list_outcomes(comparison))):
         unknown = KindResult(UNRENDERED, "", "", has_changes=None)
         return _exempt(Done((unknown,), failure=response.message))
@@ -66,7 +71,7 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
 
 
 async def _compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:
-    """Return the agent's comparison, or None if it fails. A failure must not repeat the plan."""
+    """Return the agent's comparison, or None if it fails. Raising would retry the whole plan."""
     agent = agents.find(context.agent.type)
     assert agent is not None, "the agent has responded"
     try:
@@ -81,7 +86,7 @@ async def _compare_with_target_branch(agents: Agents, context: DispatchContext) 
 
 
 def _make_branch_context(context: DispatchContext) -> DispatchContext:
-    """Return the context with the target branch as its current side."""
+    """Return the context with the target branch in place of the deployed version."""
     branch = context.target_branch
     assert branch is not None
     side = context.side
@@ -101,10 +106,11 @@ def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
     for outcome in _list_outcomes(comparison):
         changed_objects |= _list_changed_objects(outcome)
 
-    def exempt_if_unchanged(outcome: Done, compared: Done) -> Done:
-        if _is_unchanged(compared) and changed_objects.isdisjoint(_list_changed_objects(outcome)):
+    def exempt_if_unchanged(outcome: Done, counterpart: Done) -> Done:
+        objects = _list_changed_objects(outcome)
+        if _is_unchanged(counterpart) and changed_objects.isdisjoint(objects):
             return _exempt(outcome)
-        return _accept_unreachable_sources(outcome, compared)
+        return _accept_unreachable_sources(outcome, counterpart)
 
     # The comparison is complete, so it omits only applications that the pull request doesn't reach.
     applications = {
@@ -114,15 +120,19 @@ def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
     return replace(exempt_if_unchanged(response, comparison), applications=applications)
 
 
-def _accept_unreachable_sources(outcome: Done, compared: Done) -> Done:
-    """Treat sources that can't be fetched as pre-existing, as a pipeline does if they're untouched.
+def _accept_unreachable_sources(outcome: Done, comparison: Done) -> Done:
+    """Mark download failures as pre-existing, if the pull request only changes something else.
 
-    The comparison is complete, which proves that the pull request doesn't affect those sources.
+    Otherwise, while one chart's host is down, mandatory rules would deny every change beside that
+    chart as incomplete. The comparison is complete, so it didn't need the unreachable chart.
     """
     reasons = {diagnostic.reason for diagnostic in outcome.diagnostics if _limits_rules(diagnostic)}
-    changed_objects = _list_changed_objects(compared)
-    shows_whole_change = changed_objects and changed_objects <= _list_changed_objects(outcome)
-    if reasons != {Reason.NOT_FETCHED} or not shows_whole_change:
+    if reasons != {Reason.NOT_FETCHED}:
+        return outcome
+
+    # The rules evaluate `outcome`, so it must have every object that the pull request changes.
+    changed_objects = _list_changed_objects(comparison)
+    if not changed_objects or not changed_objects.issubset(_list_changed_objects(outcome)):
         return outcome
 
     diagnostics = [
@@ -158,12 +168,12 @@ def _exempt(outcome: Done) -> Done:
     )
 
 
-def _is_complete(compared: Done) -> bool:
+def _is_complete(comparison: Done) -> bool:
     """Return whether a comparison with the target branch covers every affected object."""
-    if not compared.is_affected:
+    if not comparison.is_affected:
         return True
-    is_limited = any(map(_limits_rules, compared.diagnostics))
-    return compared.is_complete and not compared.failure and not is_limited
+    is_limited = any(map(_limits_rules, comparison.diagnostics))
+    return comparison.is_complete and not comparison.failure and not is_limited
 
 
 def _limits_rules(diagnostic: Diagnostic) -> bool:
@@ -171,12 +181,12 @@ def _limits_rules(diagnostic: Diagnostic) -> bool:
     return is_unknown([diagnostic]) or diagnostic.is_assumption
 
 
-def _is_unchanged(compared: Done) -> bool:
+def _is_unchanged(comparison: Done) -> bool:
     """Return whether a complete comparison found equal inputs, or equal renders."""
-    return not compared.is_affected or all(map(_has_equal_sides, compared.results))
+    return not comparison.is_affected or all(map(_has_identical_renders, comparison.results))
 
 
-def _has_equal_sides(result: KindResult) -> bool:
+def _has_identical_renders(result: KindResult) -> bool:
     if result.has_changes is not False or result.suppressed:
         return False
     # A change to one application can break another one, whose own objects stay the same.

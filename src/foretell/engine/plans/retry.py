@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
 
-from foretell.engine.outcomes.rules import select_rules
+from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.inventory.selectors import Selectors

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.baseline import find_target_branch
-from foretell.engine.outcomes.rules import apply_policies
+from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.plans.observations import save_repository_targets
 from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.plans.repository_plan import RepositorySteps

@@ -22,7 +22,7 @@ from foretell.discovery.standalone import (
     find_standalone_sources,
 )
 from foretell.discovery.unplanned import find_unplanned_sources
-from foretell.engine.outcomes.assumptions import confirm_sources, describe_sources
+from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.store.rows import PlanInputs
 from foretell.model.commit import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind

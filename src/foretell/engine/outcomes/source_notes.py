@@ -1,0 +1,56 @@
+"""Word the notes about deployers that don't track the planned revision.
+
+A *deployer* is an object such as an Argo CD Application or a Flux Kustomization. If it tracks the
+branch `prod`, or a GitRepository that no file defines, then merging into `main` may deploy nothing.
+Foretell renders it as if it tracked the pull request (ADR 41), and adds one of these notes.
+
+Each function needs at least one deployer.
+"""
+
+from collections.abc import Sequence
+
+from foretell.model.diagnostic import (
+    make_suggestion,
+)
+from foretell.model.result import SourceUse
+from foretell.model.revision import is_pinned
+from foretell.text.wording import join_names
+
+
+def describe_sources(deployers: Sequence[SourceUse]) -> str:
+    """Return the note that states which repository or revision was assumed."""
+    if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
+        return f"it is planned as if the GitRepository {join_names(names)} were this repository"
+
+    # If no deployer reads a changed file, "is deployed when this reaches `prod`" would be wrong.
+    # An entry without a deployer's name records only a revision, so its files are unknown.
+    reads_no_changed_file = all(use.deployer and not use.files for use in deployers)
+    if reads_no_changed_file:
+        revisions = join_names(sorted({f"`{use.revision}`" for use in deployers}))
+        return (
+            f"it is planned with the files of this revision, but deploys those of {revisions}. "
+            "If you merge into that branch, set `discovery.branch`"
+        )
+    return f"it {describe_revisions(deployers)}"
+
+
+def confirm_sources(deployers: Sequence[SourceUse]) -> str:
+    """Suggest the `discovery` setting that confirms the assumption, or return "" if none can."""
+    if names := sorted({use.missing_source for use in deployers if use.missing_source}):
+        return make_suggestion(repoAliases=[f"GitRepository/{name}" for name in names])
+
+    # `discovery.branch` holds a single branch, and no tag or commit.
+    branch, *others = {use.revision.removeprefix("refs/heads/") for use in deployers}
+    return "" if others or is_pinned(branch) else make_suggestion(branch=branch)
+
+
+def describe_revisions(deployers: Sequence[SourceUse]) -> str:
+    """Return when the change gets deployed, as a sentence without its subject."""
+    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in deployers})
+    names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
+    if all(map(is_pinned, revisions)):
+        return f"is pinned to {names}, and is deployed when this reaches a revision that it tracks"
+    return (
+        f"is deployed when this reaches {names}. If you merge into that branch, set "
+        "`discovery.branch`"
+    )
