@@ -1,6 +1,7 @@
 """The public API for writing an agent, a plug-in that plans a target. See docs/guides/python.md."""
 
-from foretell.engine.agent.config import ConfigReader, OneLine
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.inventory.validation import STRICT

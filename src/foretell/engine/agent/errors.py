@@ -1,4 +1,7 @@
-"""Convert errors to AgentErrors, and mask the secrets in their messages."""
+"""Convert errors to AgentErrors, and mask the secrets in their messages.
+
+The type decides what happens next: AgentUnavailable is retried, and AgentRejected is final.
+"""
 
 import errno
 import re
@@ -93,7 +96,7 @@ def mask_quoted_secrets(
 def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]:
     """Reraise a ForetellError or OSError as an AgentError, with `prefix` added and secrets masked.
 
-    The message of a RendererError isn't masked.
+    A ForetellError isn't kept as the cause, because a traceback would show its unmasked message.
     """
     try:
         yield

@@ -1,4 +1,12 @@
-"""The interface of agents, and the tools and settings that they get."""
+"""The interface of agents, and the tools and settings that they get.
+
+An agent plans one *target*, which is a deployment on one resource, such as the chart `api` on the
+cluster `eu`. That job is an *invocation*. The engine calls `plan` again for as long as it returns
+`Pending`, for example while a remote Terraform run is in progress.
+
+An agent's config comes from a trusted inventory (`foretell.yaml`). The `*_keys` attributes limit
+which keys less trusted parties can set: API callers, and the authors of pull requests (ADR 30).
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
@@ -10,15 +18,8 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import TYPES_WITHOUT_PLAN
-from foretell.model.plan import (
-    InvocationId,
-    JsonObject,
-)
-from foretell.model.result import (
-    Done,
-    Leftovers,
-    Outcome,
-)
+from foretell.model.plan import InvocationId, JsonObject
+from foretell.model.result import Done, Leftovers, Outcome
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
@@ -28,7 +29,7 @@ from foretell.system.sandbox import Isolation
 from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False)
-"""The proof that a pull request and its target branch give an agent the same inputs."""
+"""The result of `compare_with_target_branch` if both revisions provably have the same inputs."""
 
 
 class Agent(ABC):
@@ -52,6 +53,9 @@ class Agent(ABC):
     """Whether a plan reads the real objects, so that it shows changes that were made by hand."""
     shares_renders: bool = False
     """Whether targets with the same config reuse cached work. One worker then plans them."""
+    has_peers: bool = False
+    """Whether one target's plan can depend on another's, even in another deployment."""
+
     request_keys: frozenset[str] = frozenset()
     """Config keys that a plan request may set in `jobAgentConfig` by default.
 
@@ -72,14 +76,12 @@ class Agent(ABC):
     connection_keys: frozenset[str] = frozenset()
     """Config keys that get real secrets. A pull request can't put a new URL or secret there."""
     code_keys: frozenset[str] = frozenset()
-    """Config keys that give a pull request no more power than the code that the agent runs.
+    """Config keys that a pull request may set if the agent runs that pull request's code anyway.
 
-    They count only if `repository.url` is `.`, and for values without secrets. `a.b` is a key of
-    the map `a`, and `a.*` is any.
+    For example, Terraform code can already read any directory, state or workspace. These keys apply
+    only if `repository.url` is `.`, and only to values without secrets. `a.b` is the key `b` of the
+    map `a`, and `a.*` is any of its keys.
     """
-
-    has_peers: bool = False
-    """Whether one target's plan can depend on another's, even in another deployment."""
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
@@ -97,12 +99,12 @@ class Agent(ABC):
         return None
 
     def set_peers(self, contexts: Sequence[DispatchContext]) -> None:  # noqa: B027 (optional)
-        """With `has_peers`, take this agent's contexts of all deployments, before a local plan."""
+        """Receive the contexts of all its targets before a local plan, if `has_peers` is set."""
 
     def reads_live_state(self, config: JsonObject) -> bool:
-        """Return whether the agent asks the target what is deployed, if no version is recorded.
+        """Return whether the agent queries the target for its state when no version is recorded.
 
-        Otherwise, a pull request is then compared with its merge base.
+        If it doesn't, a pull request is compared with its merge base.
         """
         return False
 
@@ -147,9 +149,11 @@ def describe_missing_agent(type: str, agents: Agents) -> str:
 class AgentTools:
     """The tools that every agent gets.
 
-    `secret_key` is the installation's secret key of at least 32 bytes, to derive keys from
-    (`model.digest`). `api_servers` is None if validation is turned off. `downloads` is a
-    separate cache, so that renders can't evict what a version range has resolved to.
+    Attributes:
+        isolation: Runs functions that parse untrusted input.
+        secret_key: The installation's key of at least 32 bytes. `model.digest` derives others.
+        api_servers: Private Kubernetes API servers for validation, or None if that is turned off.
+        downloads: Separate from `cache`, so that renders can't evict a resolved version range.
     """
 
     clock: Clock

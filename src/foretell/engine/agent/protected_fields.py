@@ -1,7 +1,7 @@
 """Keep a plan request from controlling protected config fields, such as URLs and namespaces.
 
 These fields are rendered a second time, with a random version and the inventory's variables. If a
-field differs between this *baseline* and the real render, it depends on the request and the config
+field differs between this *probe* and the real render, it depends on the request and the config
 is rejected. For example, `namespace: "app-{{ version.tag }}"` is rejected.
 """
 
@@ -29,30 +29,34 @@ async def check_protected_fields(
 ) -> None:
     """Raise AgentRejected if a field depends on the request's version or on recorded variables.
 
-    `config` is the result of `render(side)`. `fields` are paths such as `repository.url`. If
-    `repository` is a list, that path selects the `url` of every item.
+    Args:
+        side: The unrendered config, with the version and variables for its templates.
+        config: The result of `render(side)`.
+        fields: Paths such as `repository.url`. In a list, a path applies to every item.
     """
     templates = _select_fields(side.agent_config, fields)
     if not _REQUEST_VARIABLES.search(" ".join(str(text) for _, text in _flatten(templates))):
         return
-    baseline_side = replace(
+
+    probe_side = replace(
         side,
         version=UNKNOWN_VERSION,
-        variables=side.variables if side.inventory_variables is None else side.inventory_variables,
+        variables=get_trusted_variables(side),
         agent_config=templates,
         request_config=_select_fields(side.request_config, fields),
     )
     try:
-        baseline_config = await render(baseline_side)
+        probe_config = await render(probe_side)
     except AgentRejected as error:
         raise AgentRejected(
             "cannot check that URLs, paths and namespaces don't depend on the version: a template "
             f"fails with a random test version ({error.message}). On a server, put the URL, path "
             "or namespace in a separate field that doesn't use the version"
         ) from error
+
     actual = _get_field_values(config, fields)
-    baseline = _get_field_values(baseline_config, fields)
-    if changed := actual.symmetric_difference(baseline):
+    probe = _get_field_values(probe_config, fields)
+    if changed := actual.symmetric_difference(probe):
         path, _ = min(changed)
         raise AgentRejected(
             f"{path}: on a server, this value can't depend on a request's version or on recorded "
@@ -60,17 +64,31 @@ async def check_protected_fields(
         )
 
 
+def get_trusted_variables(side: Side) -> JsonObject:
+    """Return the inventory's variables, and never those that an API client has recorded."""
+    return side.variables if side.inventory_variables is None else side.inventory_variables
+
+
 def _select_fields(value: Any, fields: Collection[str]) -> Any:
-    """Return `value` with only the dotted paths in `fields`. The path "" selects everything."""
+    """Return `value` with only the dotted paths in `fields`.
+
+    >>> _select_fields({"sources": [{"url": "a", "tag": "b"}], "name": "c"}, ["sources.url"])
+    {'sources': [{'url': 'a'}]}
+    """
     if isinstance(value, list | tuple):
-        return [_select_fields(item, fields) for item in value]
-    if not isinstance(value, Mapping) or "" in fields:
+        return [_select_fields(child, fields) for child in value]
+    is_end_of_path = "" in fields
+    if is_end_of_path or not isinstance(value, Mapping):
         return value
-    paths = [field.partition(".") for field in fields]
+
+    subfields: dict[str, list[str]] = {}
+    for field in fields:
+        key, _, rest = field.partition(".")
+        subfields.setdefault(key, []).append(rest)
     return {
-        key: _select_fields(item, subfields)
-        for key, item in value.items()
-        if (subfields := [tail for head, _, tail in paths if head == key])
+        key: _select_fields(child, subfields[key])
+        for key, child in value.items()
+        if key in subfields
     }
 
 
@@ -82,7 +100,7 @@ def _get_field_values(config: JsonObject, fields: Collection[str]) -> set[tuple[
     }
 
 
-def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+def _flatten(value: object, path: str = "") -> Iterator[tuple[str, object]]:
     """Yield each scalar in nested maps and lists with its path, such as `a.b[0]`."""
     if isinstance(value, Mapping):
         for key, item in value.items():

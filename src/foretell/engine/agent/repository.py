@@ -1,6 +1,7 @@
 """On a server: fetch a pull request's repository, and limit what its own inventory can configure.
 
-Anybody who can push a branch can write that inventory, so it gets no URL, secret or tool.
+The server's own inventory, that of the *workspace*, is trusted. But anybody who can push a branch
+can edit a repository's `foretell.yaml`, so that inventory gets no URL, secret or tool.
 """
 
 from collections.abc import Collection
@@ -21,15 +22,16 @@ _HINT = "To plan it on this server, add the deployment to the workspace's invent
 async def fetch_checkout(
     checkout: Checkout, provider: CheckoutProvider, tools: AgentTools, plan_id: str
 ) -> Checkout:
-    """Return the source with a `repository` on this machine. Raises AgentError."""
+    """Fetch a remote checkout once per plan, and return it with a local path. Raises AgentError."""
     if checkout.url is None:
         return checkout
 
     async def fetch() -> Checkout:
         url = tools.secrets.resolve(checkout.url)
         with mask_errors(url.secrets):
-            for sha in (*(checkout.merges_into or ()), checkout.revision):
-                directory = await provider.fetch(url.value, sha)
+            for sha in checkout.merges_into or ():
+                await provider.fetch(url.value, sha)
+            directory = await provider.fetch(url.value, checkout.revision)
             return await provider.merge(replace(checkout, repository=str(directory)))
 
     return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
@@ -41,10 +43,8 @@ async def fetch_revisions(
     """Return the context with both revisions on this machine. Raises AgentError."""
     if context.revisions is None:
         return context
-    base, head = [
-        await fetch_checkout(checkout, provider, tools, context.plan_id)
-        for checkout in context.revisions
-    ]
+    base = await fetch_checkout(context.revisions.base, provider, tools, context.plan_id)
+    head = await fetch_checkout(context.revisions.head, provider, tools, context.plan_id)
     return replace(
         context,
         current=context.current and replace(context.current, checkout=base),
@@ -54,41 +54,52 @@ async def fetch_revisions(
 
 
 def restrict_context(
-    context: DispatchContext, keys: Collection[str], owner: Deployment
+    context: DispatchContext, allowed_keys: Collection[str], workspace_deployment: Deployment
 ) -> DispatchContext:
-    """Return the input that an agent may get from a repository's own inventory.
+    """Validate an agent's input from a repository's inventory, and apply the workspace's settings.
 
-    `keys` are the agent's `repository_keys`, and `owner` is the workspace's deployment for the
-    repository. Only that can allow sources and unmask names. Raises InvalidRequest if the agent has
-    no such keys, or if its input has another key or a secret reference.
+    Args:
+        allowed_keys: The agent's `repository_keys`.
+        workspace_deployment: The workspace's entry for the repository.
+
+    Raises:
+        InvalidRequest: The agent allows no keys, or the input has another key or a secret.
     """
-    if not keys or owner.repository is None:
+    settings = workspace_deployment.repository
+    if not allowed_keys or settings is None:
         raise InvalidRequest(f"a repository's own inventory can't use this agent. {_HINT}")
-    current, proposed = (
-        side and _restrict_side(side, keys, owner.repository)
-        for side in (context.current, context.proposed)
-    )
+
+    current = context.current and _restrict_side(context.current, allowed_keys, settings)
+    proposed = context.proposed and _restrict_side(context.proposed, allowed_keys, settings)
+
+    # The repository can add to these three lists. Only the workspace can unmask names.
+    trusted = workspace_deployment.plan.compare
     compare = replace(
-        owner.plan.compare,
-        ignore=(*owner.plan.compare.ignore, *context.compare.ignore),
-        checks=(*context.compare.checks, *owner.plan.compare.checks),
-        mask_names=(*owner.plan.compare.mask_names, *context.compare.mask_names),
+        trusted,
+        ignore=(*trusted.ignore, *context.compare.ignore),
+        checks=(*context.compare.checks, *trusted.checks),  # the last entry for a check wins
+        mask_names=(*trusted.mask_names, *context.compare.mask_names),
     )
     return replace(context, current=current, proposed=proposed, compare=compare)
 
 
-def _restrict_side(side: Side, keys: Collection[str], settings: RepositorySettings) -> Side:
-    if names := join_names(sorted(side.agent_config.keys() - keys)):
-        raise InvalidRequest(f"a repository's own inventory can't set {names}. {_HINT}")
+def _restrict_side(side: Side, allowed_keys: Collection[str], settings: RepositorySettings) -> Side:
+    """Validate the input for one revision, and give it the workspace's URLs."""
+    if forbidden := join_names(sorted(side.agent_config.keys() - allowed_keys)):
+        raise InvalidRequest(f"a repository's own inventory can't set {forbidden}. {_HINT}")
     try:
+        # The checkout's URL comes from the workspace, and may be a secret reference.
         reject_secret_references(asdict(replace(side, checkout=None)))
     except InvalidRequest:
         raise InvalidRequest(f"a repository's own inventory can't use secrets. {_HINT}") from None
-    aliases = side.agent_config.get("repoAliases")
-    urls = {
-        "allowedSources": list(settings.allowed_sources),
-        # Other commits of the repository are fetched from its first alias.
-        "repoAliases": [settings.url, *(aliases if isinstance(aliases, list) else ())],
-    }
-    config = {key: value for key, value in urls.items() if key in keys}
-    return replace(side, agent_config={**side.agent_config, **config})
+
+    config = dict(side.agent_config)
+    if "allowedSources" in allowed_keys:
+        config["allowedSources"] = list(settings.allowed_sources)
+    if "repoAliases" in allowed_keys:
+        # Other commits are fetched from the first alias, so that must be the trusted URL.
+        aliases = config.get("repoAliases")
+        config["repoAliases"] = [settings.url]
+        if isinstance(aliases, list):
+            config["repoAliases"] += aliases
+    return replace(side, agent_config=config)

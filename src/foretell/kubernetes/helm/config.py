@@ -8,12 +8,8 @@ from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, Field
 
-from foretell.engine.agent.config import (
-    ConfigReader,
-    OneLine,
-    UrlOrPathText,
-    make_pattern_validator,
-)
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.field_types import OneLine, UrlOrPathText, make_pattern_validator
 from foretell.inventory.validation import STRICT, Duration
 from foretell.model.result import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path

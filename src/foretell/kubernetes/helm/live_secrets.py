@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from foretell.engine.agent.placeholders import mask_deployed_secrets
+from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.errors import InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.diff.releases import split_crds_directory

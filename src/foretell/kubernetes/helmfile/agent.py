@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pydantic import field_validator
 
-from foretell.engine.agent.config import OneLine
+from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent import ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects

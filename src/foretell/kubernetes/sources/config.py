@@ -5,7 +5,8 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, Field
 
-from foretell.engine.agent.config import ConfigReader, OneLine, UrlOrPathText
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.field_types import OneLine, UrlOrPathText
 from foretell.inventory.validation import STRICT, Duration
 from foretell.kubernetes.helm.config import (
     ApiVersion,

@@ -7,13 +7,8 @@ from typing import Annotated, Any, Final
 from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
-from foretell.engine.agent.config import (
-    ConfigReader,
-    OneLine,
-    PlanKey,
-    Token,
-    make_pattern_validator,
-)
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.field_types import OneLine, PlanKey, Token, make_pattern_validator
 from foretell.errors import InvalidRequest
 from foretell.inventory.validation import STRICT, Duration
 from foretell.text.urls import parse_base_url

@@ -6,13 +6,8 @@ from typing import Annotated, Any, Final
 from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, TypeAdapter, WrapValidator
 from pydantic_core import PydanticCustomError
 
-from foretell.engine.agent.config import (
-    ConfigReader,
-    OneLine,
-    PlanKey,
-    Token,
-    make_pattern_validator,
-)
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.field_types import OneLine, PlanKey, Token, make_pattern_validator
 from foretell.inventory.validation import STRICT, Duration
 from foretell.model.plan import JsonObject
 from foretell.model.secret_reference import read_secret_reference

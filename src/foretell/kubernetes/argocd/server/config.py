@@ -9,8 +9,9 @@ from typing import Annotated, Any, Final
 from pydantic import AfterValidator, BaseModel, Field
 from pydantic_core import PydanticCustomError
 
-from foretell.engine.agent.config import ConfigReader, make_pattern_validator
+from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.field_types import make_pattern_validator
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.protected_fields import check_protected_fields
 from foretell.errors import AgentRejected, InvalidRequest

@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
+from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.engine.agent.interface import AgentTools
-from foretell.engine.agent.placeholders import mask_deployed_secrets
 from foretell.errors import AgentRejected, Forbidden, NotFound
 from foretell.kubernetes.argocd.repository import is_pinned, tracks_branch
 from foretell.kubernetes.argocd.server.client import Application, ArgoCD, ArgoCdServer

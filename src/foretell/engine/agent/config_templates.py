@@ -1,0 +1,143 @@
+"""Render the templates in an agent's config, without exposing secrets to them.
+
+Secret references become placeholders before rendering. Afterwards, the real secrets are inserted,
+but only in the keys that the agent needs to connect to another system:
+
+    repoURL: {env: CHARTS_URL}           a connection key: gets the secret
+    values: {token: {env: API_TOKEN}}    any other key: keeps the placeholder
+
+Because of this order, a secret that contains `{{` is never rendered as a template. And if a plan
+request makes a template output `{env: NAME}`, that output is never resolved as a secret reference.
+Config values that the request sets directly are neither rendered nor resolved.
+"""
+
+import re
+from collections.abc import Collection
+from secrets import token_hex
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.placeholders import (
+    ConnectionPlaceholders,
+    OutputPlaceholders,
+    Placeholders,
+)
+from foretell.engine.agent.protected_fields import UNKNOWN_VERSION, get_trusted_variables
+from foretell.errors import AgentRejected
+from foretell.inventory.secrets import ResolvedValue
+from foretell.model.context import Side, merge_config
+from foretell.model.plan import JsonObject, WorkspaceId
+from foretell.text.nested import map_strings
+
+_SAFE_TAG = re.compile(r"\w(?:[\w+-]|\.(?!\.))*")
+"""A tag that is safe inside a URL or a path: it has no slashes, spaces or `..`."""
+
+
+async def render_config(
+    side: Side,
+    tools: AgentTools,
+    workspace_id: WorkspaceId,
+    *,
+    connection_keys: Collection[str],
+    version_keys: Collection[str],
+) -> ResolvedValue:
+    """Render the config of one side of a comparison: the current or the proposed version.
+
+    Args:
+        connection_keys: The top-level keys that get real secrets.
+        version_keys: The top-level keys whose templates can use the whole version on a server.
+
+    Raises:
+        AgentRejected: A template is invalid, or a secret is missing.
+    """
+    request_config, text_by_token = _escape_templates(side.request_config)
+
+    async def render_keys(keys: Collection[str], placeholders: Placeholders) -> JsonObject:
+        config: JsonObject = placeholders.replace_references(_pick(side.agent_config, keys))
+        if overrides := _pick(request_config, keys):
+            config = merge_config(config, overrides)
+        if not config:
+            return {}
+        return await _render_templates(config, side, tools, placeholders, version_keys=version_keys)
+
+    connection_placeholders = ConnectionPlaceholders(tools.secrets)
+    output_placeholders = OutputPlaceholders(tools.secrets, tools.secret_key, workspace_id)
+    other_keys = {*side.agent_config, *request_config}.difference(connection_keys)
+
+    connection_config = await render_keys(connection_keys, connection_placeholders)
+    connection = connection_placeholders.restore(connection_config)
+    other_config = await render_keys(other_keys, output_placeholders)
+
+    rendered = {**connection.value, **other_config}
+    unescaped = map_strings(rendered, lambda text: text_by_token.get(text, text))
+    return ResolvedValue(unescaped, connection.secrets, output_placeholders.secret_by_placeholder)
+
+
+async def _render_templates(
+    config: JsonObject,
+    side: Side,
+    tools: AgentTools,
+    placeholders: Placeholders,
+    *,
+    version_keys: Collection[str],
+) -> JsonObject:
+    templates = tools.templates
+    all_variables = _make_variables(side, side.version.to_dict(), side.variables, placeholders)
+    if tools.settings.is_local:
+        rendered: JsonObject = await templates.render(config, all_variables)
+        return rendered
+
+    # API callers control the version, and the variables that they record for a deployed version.
+    # Keys outside `version_keys` may hold URLs, paths and credentials, so they get only a safe tag
+    # and the inventory's variables.
+    tag = side.version.tag
+    safe_version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
+    safe_variables = _make_variables(side, safe_version, get_trusted_variables(side), placeholders)
+    restricted_config = _pick(config, config.keys() - version_keys)
+
+    unrestricted = await templates.render(_pick(config, version_keys), all_variables)
+    try:
+        restricted = await templates.render(restricted_config, safe_variables)
+    except AgentRejected as error:
+        # If this raises too, the template itself is invalid, and the advice below would mislead.
+        await templates.render(restricted_config, all_variables)
+        raise AgentRejected(
+            f"{error.message}. On a server, this template can use only the inventory's values "
+            "and a `version.tag` without slashes or spaces: write the value into the inventory"
+        ) from error
+    return {**unrestricted, **restricted}
+
+
+def _make_variables(
+    side: Side, version: JsonObject, variables: JsonObject, placeholders: Placeholders
+) -> JsonObject:
+    # `version` comes from the request, so its secret references must stay unresolved.
+    inventory_values = placeholders.replace_references(
+        {
+            "deployment": side.deployment,
+            "environment": side.environment,
+            "resource": side.resource,
+            "variables": variables,
+        }
+    )
+    # `check_protected_fields` needs a random version, which `template_child.render` makes of None.
+    template_version = None if side.version is UNKNOWN_VERSION else version
+    release = {"version": template_version, "variables": inventory_values["variables"]}
+    return {**inventory_values, "version": template_version, "release": release}
+
+
+def _escape_templates(config: JsonObject) -> tuple[JsonObject, dict[str, str]]:
+    """Return the config with a random token for each possible template, and the texts by token."""
+    text_by_token = {}
+
+    def escape(text: str) -> str:
+        if "{" not in text:
+            return text
+        token = f"text-{token_hex(16)}"
+        text_by_token[token] = text
+        return token
+
+    return map_strings(config, escape), text_by_token
+
+
+def _pick(config: JsonObject, keys: Collection[str]) -> JsonObject:
+    return {key: value for key, value in config.items() if key in keys}

@@ -1,0 +1,95 @@
+"""Mask the secrets in values that are read back from a cluster, such as a Helm release's values.
+
+The proposed values have a placeholder for each secret (see `placeholders.py`), but the deployed
+ones have the real secret. A diff of the two would leak it, and show a change where there is none.
+So the deployed values get the same placeholders. If the secret is `hunter-2`:
+
+    proposed                  deployed             masked
+    password=<placeholder>    password=hunter-2    password=<placeholder>
+    password=<placeholder>    password=hunter-1    password=<rotated>
+
+In the second row, the secret was rotated. Its old value is unknown, so it's found by its position.
+"""
+
+import re
+from base64 import b64encode
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from foretell.inventory.secrets import MaskedSecret
+
+_MIN_SECRET_LENGTH = 6
+_ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
+_DISTINCTIVE_SECRET = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
+"""At least 8 characters that aren't all letters or all digits."""
+
+
+def mask_deployed_secrets(
+    deployed: object, proposed: object, placeholders: Mapping[str, MaskedSecret]
+) -> Any:
+    """Return a copy of the JSON value `deployed`, with placeholders instead of secrets."""
+    if isinstance(deployed, Mapping):
+        counterparts = proposed if isinstance(proposed, Mapping) else {}
+        return {
+            key: mask_deployed_secrets(value, counterparts.get(key), placeholders)
+            for key, value in deployed.items()
+        }
+
+    if isinstance(deployed, list | tuple):
+        # Pair entries by name if they have one, as in a container's `env`, and else by position.
+        proposed_entries = proposed if isinstance(proposed, list | tuple) else ()
+        by_name = {entry["name"]: entry for entry in proposed_entries if _has_name(entry)}
+        by_index = dict(enumerate(proposed_entries))
+        masked = []
+        for index, entry in enumerate(deployed):
+            counterpart = by_name.get(entry["name"]) if _has_name(entry) else by_index.get(index)
+            masked.append(mask_deployed_secrets(entry, counterpart, placeholders))
+        return masked
+
+    if isinstance(deployed, str):
+        proposed_text = proposed if isinstance(proposed, str) else ""
+        text = _mask_known_secrets(deployed, proposed_text, placeholders)
+        return _mask_rotated_secrets(text, proposed_text, placeholders)
+    return deployed
+
+
+def _has_name(entry: object) -> bool:
+    return isinstance(entry, Mapping) and isinstance(entry.get("name"), str)
+
+
+def _mask_known_secrets(text: str, proposed: str, placeholders: Mapping[str, MaskedSecret]) -> str:
+    """Replace each secret, unless it may be in the text by coincidence, as `admin` may."""
+    # The longest comes first, because one secret can contain another.
+    for placeholder in sorted(placeholders, key=lambda name: -len(placeholders[name].value)):
+        secret = placeholders[placeholder].value
+        # A request could override the field, so that the diff shows the secret as the old value.
+        may_be_overridden = len(secret) >= _MIN_SECRET_LENGTH and secret not in proposed
+        if placeholder in proposed or may_be_overridden or _DISTINCTIVE_SECRET.fullmatch(secret):
+            text = text.replace(secret, placeholder)
+    return text
+
+
+def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str]) -> str:
+    """Mask whatever follows `password=`, if `proposed` has the line `password=<placeholder>`."""
+    used = [placeholder for placeholder in placeholders if placeholder in proposed]
+    if text == proposed or not used:
+        return text
+
+    prefixes = set()
+    for line in proposed.split("\n"):
+        if starts := [line.find(placeholder) for placeholder in used if placeholder in line]:
+            prefixes.add(line[: min(starts)])
+    if "\n" in proposed:
+        prefixes.discard("")  # an empty prefix would match every line
+    # Looking prefixes up by length avoids comparing every line with every prefix.
+    lengths = sorted({len(prefix) for prefix in prefixes})
+
+    def mask_line(line: str) -> str:
+        if any(placeholder in line for placeholder in used):
+            return line
+        for length in lengths:
+            if line[:length] in prefixes:
+                return line[:length] + _ROTATED_SECRET_PLACEHOLDER
+        return line
+
+    return "\n".join(map(mask_line, text.split("\n")))
