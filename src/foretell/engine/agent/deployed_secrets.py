@@ -75,21 +75,30 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     if text == proposed or not used:
         return text
 
-    prefixes = set()
+    def find_placeholders(line: str) -> frozenset[str]:
+        return frozenset(placeholder for placeholder in used if placeholder in line)
+
+    # The placeholders of each proposed line, by the text before the first of them.
+    expected_by_prefix: dict[str, set[frozenset[str]]] = {}
     for line in proposed.split("\n"):
-        if starts := [line.find(placeholder) for placeholder in used if placeholder in line]:
-            prefixes.add(line[: min(starts)])
+        if expected := find_placeholders(line):
+            prefix = line[: min(map(line.find, expected))]
+            expected_by_prefix.setdefault(prefix, set()).add(expected)
     if "\n" in proposed:
-        prefixes.discard("")  # an empty prefix would match every line
+        expected_by_prefix.pop("", None)  # an empty prefix would match every line
     # Looking prefixes up by length avoids comparing every line with every prefix.
-    lengths = sorted({len(prefix) for prefix in prefixes})
+    lengths = sorted(set(map(len, expected_by_prefix)))
 
     def mask_line(line: str) -> str:
-        if any(placeholder in line for placeholder in used):
+        prefixes = [line[:length] for length in lengths if line[:length] in expected_by_prefix]
+        if not prefixes:
             return line
-        for length in lengths:
-            if line[:length] in prefixes:
-                return line[:length] + _ROTATED_SECRET_PLACEHOLDER
-        return line
+
+        # One placeholder isn't enough: in `db://<user>:<password>`, either may have been rotated.
+        present = find_placeholders(line)
+        for prefix in prefixes:
+            if any(expected <= present for expected in expected_by_prefix[prefix]):
+                return line
+        return min(prefixes, key=len) + _ROTATED_SECRET_PLACEHOLDER
 
     return "\n".join(map(mask_line, text.split("\n")))

@@ -21,3 +21,21 @@ def test_a_word_that_both_sides_have_is_not_mistaken_for_the_secret() -> None:
     live = f"{CONFIG_MAP % 'postgres:15'}\n---\n{SECRET}"
     for placeholders in ({}, {"PLACEHOLDER": MaskedSecret("postgres", "")}):
         assert "postgres:15" in mask_live_secrets(live, CONFIG_MAP % "postgres:16", placeholders)
+
+
+@pytest.mark.parametrize("credentials", ["app-user:rotated", "rotated:s3cr3t-value"])
+def test_a_rotated_secret_stays_hidden_beside_a_current_one(credentials: str) -> None:
+    assert "rotated" not in mask_url(f"db://{credentials}@host")
+
+
+def test_a_change_beside_current_secrets_stays_visible() -> None:
+    assert "db://USER:PASSWORD@old-host" in mask_url("db://app-user:s3cr3t-value@old-host")
+
+
+def mask_url(live_url: str) -> str:
+    placeholders = {
+        "USER": MaskedSecret("app-user", ""),
+        "PASSWORD": MaskedSecret("s3cr3t-value", ""),
+    }
+    rendered = CONFIG_MAP % "db://USER:PASSWORD@host"
+    return mask_live_secrets(CONFIG_MAP % live_url, rendered, placeholders)
