@@ -50,6 +50,9 @@ class Files:
     def read(self, path: str) -> tuple[str, str]:
         return self.base.get(path, ""), self.head.get(path, "")
 
+    def is_truncated(self, path: str) -> bool:
+        return False
+
     def list_names(self, directory: str) -> Sequence[str]:
         paths = {entry for path in self.head for entry in (path, *list_parents(path)) if entry}
         return sorted(

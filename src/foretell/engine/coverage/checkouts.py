@@ -11,7 +11,8 @@ from pathlib import Path
 from foretell.errors import AgentRejected
 from foretell.system.tree import list_entries, safe_join
 
-_MAX_BYTES = 256 * 1024
+_MAX_BYTES = 4 * 1024**2
+"""Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
 _REFERRING_FILE = re.compile(
     r"(?!docs?/).*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue|sh)|Makefile)"
 )
@@ -36,6 +37,13 @@ class ComparedCheckouts:
 
     def read(self, path: str) -> tuple[str, str]:
         return _read_start(self._base, path), _read_start(self._head, path)
+
+    def is_truncated(self, path: str) -> bool:
+        for root in (self._base, self._head):
+            with suppress(AgentRejected, OSError):
+                if safe_join(root, path).stat().st_size > _MAX_BYTES:
+                    return True
+        return False
 
     def list_names(self, directory: str) -> Sequence[str]:
         if directory not in self._names_by_directory:

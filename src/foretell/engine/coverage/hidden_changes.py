@@ -51,6 +51,8 @@ def changes_template_logic(path: str, files: ComparedFiles) -> bool:
     is_helmfile = "helmfile" in path and bool(_HELMFILE_KEY.search(f"{old_text}\n{new_text}"))
     if not (path.endswith(_TEMPLATE_SUFFIXES) or is_helmfile):
         return False
+    if files.is_truncated(path):
+        return True
     return _VERSION_OR_DIGEST.sub("", old_text) != _VERSION_OR_DIGEST.sub("", new_text)
 
 

@@ -26,6 +26,9 @@ class ComparedFiles(Protocol):
     def read(self, path: str) -> tuple[str, str]:
         """Return the start of a file in the base and in the head, each "" if it's missing."""
 
+    def is_truncated(self, path: str) -> bool:
+        """Return whether `read` omits the end of a large file, which could hide any change."""
+
     def list_names(self, directory: str) -> Sequence[str]:
         """Return the names in a directory of either revision."""
 
@@ -194,6 +197,8 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
         return InputType.SUBMODULE
     if posixpath.basename(path) != ".gitattributes":
         return None
+    if files.is_truncated(path):
+        return InputType.GIT_ATTRIBUTES
 
     old_text, new_text = files.read(path)
     added_lines = set(new_text.splitlines()) - set(old_text.splitlines())

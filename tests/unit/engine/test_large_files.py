@@ -1,0 +1,37 @@
+"""Padding a file doesn't hide its change from the coverage."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.hidden_changes import changes_template_logic
+from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
+
+
+def append_after_padding(root: Path, name: str, line: str, mebibytes: int) -> ComparedCheckouts:
+    padding = "\n" * mebibytes * 1024**2
+    for revision, text in {"base": padding, "head": padding + line}.items():
+        (root / revision).mkdir()
+        (root / revision / name).write_text(text)
+    return ComparedCheckouts(root / "base", root / "head")
+
+
+@pytest.mark.parametrize("mebibytes", [1, 5])
+def test_git_attributes_that_rewrite_files(tmp_path: Path, mebibytes: int) -> None:
+    files = append_after_padding(tmp_path, ".gitattributes", "*.yaml ident", mebibytes)
+
+    assert classify_opaque_file(".gitattributes", files, is_read=False) is InputType.GIT_ATTRIBUTES
+
+
+@pytest.mark.parametrize("mebibytes", [1, 5])
+def test_the_logic_of_a_template(tmp_path: Path, mebibytes: int) -> None:
+    files = append_after_padding(tmp_path, "main.jsonnet", "if prod then {}", mebibytes)
+
+    assert changes_template_logic("main.jsonnet", files)
+
+
+def test_a_manifest(tmp_path: Path) -> None:
+    files = append_after_padding(tmp_path, "pod.json", '{"apiVersion": "v1"}', mebibytes=1)
+
+    assert classify_file("pod.json", files) is InputType.MANIFEST
