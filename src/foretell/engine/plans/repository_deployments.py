@@ -1,12 +1,21 @@
-"""Find the deployments of a repository, and the workspace that the repository belongs to.
+"""Find the deployments that use a git repository, and the workspace that it belongs to.
 
-Only that workspace may plan its pull requests, and write comments and checks there.
+A workspace is a tenant. Only one workspace may plan a repository's pull requests, and write
+comments and checks there. Its *inventory* lists its deployments, and the *agents* that plan them,
+such as Argo CD. A deployment can refer to `acme/shop` in three ways:
+
+    its metadata               github/owner: acme, github/repo: shop
+    its or its agent's config  repoURL: https://github.com/acme/shop
+    a URL template in either   rendered for each *target*, a resource in an environment
+
+To avoid evaluating every inventory, the database first searches for the text "shop". The ids of the
+matching inventory items are called `candidate_ids` below.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import NamedTuple
 
 from foretell.engine.store.interface import Tx
 from foretell.errors import AgentRejected, InvalidRequest, Problem
@@ -24,6 +33,7 @@ from foretell.model.context import Side, SideBuilder, Version, merge_config
 from foretell.model.inventory import AgentSpec, Deployment, Inventory
 from foretell.model.plan import (
     DeploymentId,
+    JsonObject,
     PlanRequest,
     WebhookContext,
     WorkspaceId,
@@ -31,22 +41,30 @@ from foretell.model.plan import (
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.system.quiet import get_log
 
-Deployments = Sequence[tuple[WorkspaceId, Deployment]]
-"""Deployments with their workspaces."""
 _UNFILTERED_REQUEST = PlanRequest(tag="")
 _ANY_VERSION = Version("HEAD")
 """A stand-in version for rendering URLs. The repository must not depend on the version."""
+
+
+class LinkedDeployment(NamedTuple):
+    """A deployment that refers to a repository."""
+
+    workspace_id: WorkspaceId
+    deployment: Deployment
+
+
+Deployments = Sequence[LinkedDeployment]
 
 
 @dataclass(frozen=True, slots=True)
 class RepositoryDeployments:
     """Finds the deployments of repositories.
 
-    `workspace_slugs` maps `OWNER/NAME` or `OWNER/*`, in lowercase, to a workspace's slug. A
-    repository that isn't listed has no workspace. If the map is empty, a repository belongs to the
-    workspace whose inventory refers to it, or to none if there are several.
-
-    If `templates` is None, URLs that contain `{{ … }}` aren't rendered before they're compared.
+    Attributes:
+        templates: Renders URLs that contain `{{ … }}`. If None, templates aren't rendered.
+        workspace_slugs: Maps `OWNER/NAME` or `OWNER/*`, in lowercase, to a workspace's slug.
+            Unlisted repositories have no workspace. If the map is empty, a repository belongs to
+            the workspace that refers to it, or to none if several do.
     """
 
     selectors: Selectors
@@ -63,13 +81,17 @@ class RepositoryDeployments:
         if self.workspace_slugs and workspace_slug is None:
             return []
         workspace = await tx.find_workspace(workspace_slug) if workspace_slug else None
-        deployments: list[tuple[WorkspaceId, Deployment]] = []
-        for workspace_id, candidate_ids in (await tx.search_inventories(repository.name)).items():
-            if workspace_slug is None or (workspace is not None and workspace.id == workspace_id):
+
+        deployments: list[LinkedDeployment] = []
+        candidates_by_workspace = await tx.search_inventories(repository.name)
+        for workspace_id, candidate_ids in candidates_by_workspace.items():
+            is_assigned = workspace is not None and workspace.id == workspace_id
+            if workspace_slug is None or is_assigned:
                 deployments += await self._find_in_workspace(
                     tx, workspace_id, candidate_ids, repository
                 )
-        workspaces = {workspace_id for workspace_id, _ in deployments}
+
+        workspaces = {linked.workspace_id for linked in deployments}
         if len(workspaces) > 1:
             get_log().warning(
                 "repository.ambiguous",
@@ -95,9 +117,11 @@ class RepositoryDeployments:
         """
         if request.github is None:
             return request
-        owner, name = request.github.owner, request.github.repo
+
+        owner = request.github.owner
+        name = request.github.repo
         deployments = await self.find(tx, make_repository(host, owner, name))
-        if workspace_id not in {id for id, _ in deployments}:
+        if workspace_id not in {linked.workspace_id for linked in deployments}:
             message = (
                 f"this workspace can't write to the repository {owner}/{name}. One of its "
                 "deployments must refer to the repository. If deployments of other workspaces do "
@@ -106,31 +130,29 @@ class RepositoryDeployments:
                 "doesn't list belong to no workspace"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
-        if deployment_id not in {other.id for _, other in deployments}:
+
+        if deployment_id not in {linked.deployment.id for linked in deployments}:
             message = (
                 f"this deployment can't write to the repository {owner}/{name}. The deployment "
                 "must have plans turned on and refer to the repository, for example with the "
                 f"metadata {OWNER_LABEL} and {REPO_LABEL}"
             )
             raise InvalidRequest(message, [Problem("body", "github", message)])
-        return replace(request, webhook=WebhookContext(len(deployments) - 1))
+
+        return replace(request, webhook=WebhookContext(other_deployment_count=len(deployments) - 1))
 
     async def _find_in_workspace(
         self, tx: Tx, workspace: WorkspaceId, candidate_ids: Container[str], repository: Repository
     ) -> Deployments:
-        """Return the workspace's deployments that refer to the repository.
-
-        `candidate_ids` identifies the inventory items that contain the repository's name.
-        """
         inventory = await tx.get_inventory(workspace)
-        ids, sides = await self.selectors.run(
+        referring_ids, templated_sides = await self.selectors.run(
             _search_inventory, inventory, candidate_ids, repository
         )
         return [
-            (workspace, deployment)
+            LinkedDeployment(workspace, deployment)
             for deployment in inventory.deployments
-            if deployment.id in ids
-            or await self._renders_to(sides.get(deployment.id, ()), repository)
+            if deployment.id in referring_ids
+            or await self._renders_to(templated_sides.get(deployment.id, ()), repository)
         ]
 
     async def _renders_to(self, sides: Sequence[Side], repository: Repository) -> bool:
@@ -152,14 +174,20 @@ def _search_inventory(
     repository: Repository,
     matches: SelectorMatcher,
 ) -> tuple[set[DeploymentId], dict[DeploymentId, list[Side]]]:
-    """Return the deployments that name the repository, and the others' sides with URL templates."""
+    """Run the part of the search that evaluates selectors. `Selectors.run` supplies `matches`.
+
+    Returns:
+        The ids of the deployments that refer to the repository literally, and for each other one,
+        the sides to render. A `Side` holds one agent's config and variables for one target.
+    """
     referring = find_referring_deployments(inventory, candidate_ids, repository, matches)
-    ids = {deployment.id for deployment in referring}
-    return ids, {
+    referring_ids = {deployment.id for deployment in referring}
+    templated_sides = {
         deployment.id: list(_build_templated_sides(deployment, inventory, candidate_ids, matches))
         for deployment in inventory.deployments
-        if deployment.id not in ids and deployment.plan.enabled is not False
+        if deployment.id not in referring_ids and deployment.plan.enabled is not False
     }
+    return referring_ids, templated_sides
 
 
 def find_referring_deployments(
@@ -168,23 +196,24 @@ def find_referring_deployments(
     repository: Repository,
     matches: SelectorMatcher,
 ) -> Iterator[Deployment]:
-    """Yield the deployments that refer to the repository, ignoring templated URLs.
-
-    Skips deployments whose plans are turned off. `candidate_ids` are the ids of the inventory items
-    that contain the repository's name. Only these items can refer to the repository.
-    """
+    """Yield the deployments that have plans enabled and refer to the repository literally."""
     candidate_agents = [agent for agent in inventory.agents if agent.id in candidate_ids]
     for deployment in inventory.deployments:
         is_candidate = deployment.id in candidate_ids
-        if deployment.plan.enabled is False or not (is_candidate or candidate_agents):
+        if deployment.plan.enabled is False:
             continue
+        if not is_candidate and not candidate_agents:
+            continue
+
+        # A deployment with `repo: shop` can get `owner: acme` from an agent that is no candidate.
+        agents = inventory.agents if is_candidate else candidate_agents
         referring_agents = [
             agent
-            for agent in (inventory.agents if is_candidate else candidate_agents)
+            for agent in agents
             if refers_to(_merge_deployment_config(agent, deployment), repository)
         ]
         has_own_reference = is_candidate and _has_own_reference(deployment, repository)
-        if deployment.repository:  # it uses none of the workspace's agents
+        if deployment.repository:  # its agents come from the repository's own inventory
             referring_agents = []
         if has_own_reference or _uses_any_agent(deployment, referring_agents, inventory, matches):
             yield deployment
@@ -198,10 +227,11 @@ def _has_own_reference(deployment: Deployment, repository: Repository) -> bool:
     return metadata_matches or refers_to([deployment.job_agent_config, url], repository)
 
 
-def _merge_deployment_config(agent: AgentSpec, deployment: Deployment) -> dict[str, Any]:
+def _merge_deployment_config(agent: AgentSpec, deployment: Deployment) -> JsonObject:
     """Return the agent's config with the deployment's `jobAgentConfig` merged in.
 
-    Merges only `owner`, `repo`, and the keys that the agent's config already has.
+    Only keys that can replace or complete the agent's reference are merged. `_has_own_reference`
+    covers the deployment's other keys.
     """
     keys = {*agent.config, "owner", "repo"}
     overrides = {key: value for key, value in deployment.job_agent_config.items() if key in keys}
@@ -215,24 +245,10 @@ def _uses_any_agent(
     matches: SelectorMatcher,
 ) -> bool:
     """Return whether one of the agents plans the deployment or one of its targets."""
-    try:
+    with suppress(InvalidRequest):
         return any(_selects_agent(deployment, agent, matches) for agent in agents)
-    except InvalidRequest:
-        # The agent selector reads `environment` or `resource`, or is invalid. Try it per target.
-        return _has_target_with_any_agent(deployment, agents, inventory, matches)
 
-
-def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
-    scope = {"deployment": deployment.to_dict(), "jobAgent": agent.to_dict()}
-    return matches(deployment.job_agent_selector, scope)
-
-
-def _has_target_with_any_agent(
-    deployment: Deployment,
-    agents: Sequence[AgentSpec],
-    inventory: Inventory,
-    matches: SelectorMatcher,
-) -> bool:
+    # The agent selector reads `environment` or `resource`, or is invalid. Try it per target.
     try:
         targets = select_inventory_targets(deployment, inventory, _UNFILTERED_REQUEST, matches)
         return any(select_agents(deployment, target, agents, matches) for target in targets)
@@ -241,16 +257,18 @@ def _has_target_with_any_agent(
         return True
 
 
+def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
+    scope = {"deployment": deployment.to_dict(), "jobAgent": agent.to_dict()}
+    return matches(deployment.job_agent_selector, scope)
+
+
 def _build_templated_sides(
     deployment: Deployment,
     inventory: Inventory,
     candidate_ids: Container[str],
     matches: SelectorMatcher,
 ) -> Iterator[Side]:
-    """Yield the input of each target and agent whose URL templates may refer to the repository.
-
-    That needs the deployment, environment, resource or agent to be among `candidate_ids`.
-    """
+    """Yield the side of each target and agent whose URL templates may render to the repository."""
     agents = [
         agent
         for agent in inventory.agents
@@ -258,10 +276,12 @@ def _build_templated_sides(
     ]
     if not agents:
         return
+
     side_builder = SideBuilder(deployment, matches)
     with suppress(InvalidRequest):  # an invalid selector, or a variable without a value
         for target in select_inventory_targets(deployment, inventory, _UNFILTERED_REQUEST, matches):
             for agent in select_agents(deployment, target, agents, matches):
+                # The template can take the repository's name from any of these.
                 ids = (deployment.id, target.environment.id, target.resource.id, agent.id)
                 if any(id in candidate_ids for id in ids):
                     yield side_builder.build_side(target, agent, _ANY_VERSION)
