@@ -8,9 +8,14 @@ from typing import Any
 import pytest
 
 from foretell.engine.plans.repository_deployments import find_referring_deployments
-from foretell.engine.steps.pull_request.notices import explain_why_not_planned
-from foretell.engine.steps.pull_request.services import matches_any_file
-from foretell.engine.steps.pull_request.state import is_newer, update_state, update_state_if_open
+from foretell.engine.steps.pull_request.changed_files import matches_any_file
+from foretell.engine.steps.pull_request.filters import explain_why_not_planned
+from foretell.engine.steps.pull_request.state import (
+    EventOrder,
+    find_event_order,
+    update_state,
+    update_state_if_open,
+)
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.errors import InvalidRequest
 from foretell.inventory.repository import make_repository
@@ -40,22 +45,22 @@ def make_state(sha: str, before: str = "", **overrides: Any) -> PullRequestState
 @pytest.mark.parametrize(
     ("state", "event", "expected"),
     [
-        (make_state("a"), make_event("b", later=1), True),
-        (make_state("a"), make_event("b", later=-1), False),
-        (make_state("a"), make_event("a"), True),
-        (make_state("a"), make_event("b", before="a"), True),
-        (make_state("b", before="a"), make_event("a"), False),
-        (make_state("c", before="b"), make_event("b", before="a"), False),
-        (make_state("c", before="b"), make_event("a"), None),
-        (make_state("a", before="b"), make_event("b", before="a"), None),
-        (make_state("a"), make_event("a", is_open=False), None),
-        (make_state("a"), make_event("a", labels=("x",)), None),
+        (make_state("a"), make_event("b", later=1), EventOrder.NEWER),
+        (make_state("a"), make_event("b", later=-1), EventOrder.OLDER),
+        (make_state("a"), make_event("a"), EventOrder.NEWER),
+        (make_state("a"), make_event("b", before="a"), EventOrder.NEWER),
+        (make_state("b", before="a"), make_event("a"), EventOrder.OLDER),
+        (make_state("c", before="b"), make_event("b", before="a"), EventOrder.OLDER),
+        (make_state("c", before="b"), make_event("a"), EventOrder.UNKNOWN),
+        (make_state("a", before="b"), make_event("b", before="a"), EventOrder.UNKNOWN),
+        (make_state("a"), make_event("a", is_open=False), EventOrder.UNKNOWN),
+        (make_state("a"), make_event("a", labels=("x",)), EventOrder.UNKNOWN),
     ],
 )
 def test_the_newer_state_is_found_by_time_and_then_by_heads(
-    state: PullRequestState, event: PullRequestEvent, expected: bool | None
+    state: PullRequestState, event: PullRequestEvent, expected: EventOrder
 ) -> None:
-    assert is_newer(state, event) is expected
+    assert find_event_order(state, event) is expected
 
 
 def test_a_state_keeps_the_previous_head_until_the_head_moves() -> None:

@@ -1,30 +1,28 @@
-"""Give a commit a check even if it has no plan, because a required check would wait forever.
+"""Give every head commit a GitHub check, because a missing required check blocks the merge.
 
-GitHub accepts the conclusions `neutral` and `skipped` as passing. So a commit that needs a plan but
-didn't get one concludes as `action_required`.
+The `report` step writes the check of a commit that has plans. Any other commit gets a *notice*: a
+check with a fixed text, such as "No deployment is affected" (ADR 57).
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.steps.pull_request.services import (
-    PullRequestServices,
-    is_trigger_label,
-    passes_fork_filter,
-)
+from foretell.engine.plans.repository_deployments import Deployments
+from foretell.engine.steps.pull_request.services import PullRequestServices
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.reports import CheckNotice, PostedNotice
-from foretell.model.plan import WorkspaceId
-from foretell.model.pull_request import Forks, PullRequest, PullRequestFilters
+from foretell.engine.store.rows import Job, Step
+from foretell.model.plan import Plan, WorkspaceId
+from foretell.model.pull_request import PullRequest
 from foretell.model.summary import Conclusion
 from foretell.system.ids import new_id
 
-_COMMENT_HINT = "Somebody with write access can comment `foretell plan` to plan this commit."
+COMMENT_HINT = "Somebody with write access can comment `foretell plan` to plan this commit."
 
 UNAFFECTED = CheckNotice(
     "No deployment is affected",
-    f"No changed file matches the paths of a deployment. {_COMMENT_HINT}",
+    f"No changed file matches the paths of a deployment. {COMMENT_HINT}",
     Conclusion.SUCCESS,
 )
 WAITING = CheckNotice(
@@ -32,65 +30,45 @@ WAITING = CheckNotice(
     "The server has reached a limit on plans. It plans this commit as soon as there is capacity.",
     None,
 )
-_DRAFT = CheckNotice(
-    "Not planned: mark the pull request as ready for review",
-    f"Drafts aren't planned automatically. {_COMMENT_HINT}",
-    Conclusion.ACTION_REQUIRED,
-)
-_UNAPPROVED_FORK = CheckNotice(
-    "Not planned: ask a maintainer to comment `foretell plan`",
-    "A plan runs code from the pull request, so each push to a fork needs a request. "
-    + _COMMENT_HINT,
-    Conclusion.ACTION_REQUIRED,
-)
-_FORBIDDEN_FORK = CheckNotice(
-    "Not planned: open the pull request from a branch of this repository",
-    "This server doesn't plan pull requests from forks. A server admin can allow that with "
-    "`FORETELL_GITHUB_FORKS=on-request`.",
-    Conclusion.ACTION_REQUIRED,
-)
-_UNKNOWN_GROUP = CheckNotice(
-    "Not planned: add the pull request to the merge queue again",
-    "Foretell can't list the pull requests of this merge group. If that happens again, give its "
-    "GitHub credentials read access to *Contents*.",
-    Conclusion.ACTION_REQUIRED,
-)
 
 
-def explain_why_not_planned(
-    filters: PullRequestFilters, state: PullRequestState
-) -> CheckNotice | None:
-    """Return the notice of the filter that prevents an automatic plan, or None if none does."""
-    pull_request = state.pull_request
-    if not passes_fork_filter(filters, state):
-        return _choose_fork_notice(filters)
-    if pull_request.is_draft and not filters.drafts:
-        return _DRAFT
-    if filters.labels and not any(is_trigger_label(filters, name) for name in pull_request.labels):
-        return CheckNotice(
-            f"Not planned: add the label {filters.labels[0]}",
-            f"Only labeled pull requests are planned automatically. {_COMMENT_HINT}",
-            Conclusion.ACTION_REQUIRED,
+async def start_check(
+    services: PullRequestServices,
+    tx: Tx,
+    state: PullRequestState,
+    deployments: Deployments,
+    *,
+    submitted: Sequence[Plan],
+    refusal: CheckNotice | None,
+) -> PullRequestState:
+    """Give a new head its check, and return the state to save in `tx`.
+
+    Args:
+        deployments: All deployments of the repository.
+        refusal: The notice of a filter that prevented a plan, for example of a draft. The head then
+            stays unplanned, so that a later event such as "ready for review" can plan it.
+    """
+    # A repository without deployments belongs to no workspace (tenant), so nothing may be written
+    # there. Its head stays unplanned, in case an admin adds the first deployment later.
+    if not deployments:
+        return replace(state, notice=refusal, workspace_id=None)
+
+    notice = refusal
+    if refusal is None:
+        # The check stays pending until `planned_sha` is committed, and fast plans can finish before
+        # that. So report once more. The newest plan's report covers all plans of the head.
+        await tx.enqueue([Job(Step.REPORT, plan.id) for plan in submitted[-1:]])
+        state = replace(
+            state,
+            planned_sha=state.pull_request.sha,
+            planned_deployments=tuple(plan.deployment_id for plan in submitted),
         )
-    return None
+        notice = None if submitted else UNAFFECTED
 
-
-def explain_why_group_not_planned(
-    filters: PullRequestFilters, members: Sequence[PullRequestState] | None
-) -> CheckNotice | None:
-    """Return a notice unless the `forks` setting permits each pull request of a merge group."""
-    if members is None:
-        return _UNKNOWN_GROUP
-    for member in members:
-        if not passes_fork_filter(filters, member):
-            notice = _choose_fork_notice(filters)
-            cause = f"This merge group contains #{member.pull_request.number}, from a fork."
-            return replace(notice, summary=f"{cause} {notice.summary}")
-    return None
-
-
-def _choose_fork_notice(filters: PullRequestFilters) -> CheckNotice:
-    return _FORBIDDEN_FORK if filters.forks is Forks.OFF else _UNAPPROVED_FORK
+    workspace_id = deployments[0].workspace_id  # the same for all of them
+    if notice:
+        await post_notice(services, tx, workspace_id, state.pull_request, notice=notice)
+    return replace(state, notice=notice, workspace_id=workspace_id)
 
 
 async def post_notice(

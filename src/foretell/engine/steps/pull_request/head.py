@@ -1,0 +1,199 @@
+"""Plan the head commit of a pull request, and stop the plans of its earlier commits.
+
+A repository can have several deployments, such as `web` and `database`, each with its own plan.
+A deployment is planned in two cases:
+
+- Automatically, once per head, if the changed files affect it and the pull request passes the
+  server's filters for drafts, labels and forks.
+- On request, whenever somebody with write access comments `foretell plan`. Only the fork filter
+  applies then.
+
+A head that lacks its automatic plans gets a *notice*: a GitHub check that gives the reason.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from foretell.engine.plans.repository_deployments import Deployments
+from foretell.engine.steps.pull_request.changed_files import (
+    fetch_changed_files,
+    find_untouched_deployments,
+    select_changed_deployments,
+)
+from foretell.engine.steps.pull_request.filters import explain_why_not_planned, passes_fork_filter
+from foretell.engine.steps.pull_request.notices import start_check
+from foretell.engine.steps.pull_request.services import (
+    PullRequestServices,
+    add_reaction,
+    find_deployments,
+)
+from foretell.engine.steps.pull_request.state import PullRequestUpdate, apply_events
+from foretell.engine.steps.pull_request.stopping import (
+    close_plans,
+    lock_webhook_plans,
+    supersede_outdated_plans,
+)
+from foretell.engine.steps.pull_request.submission import (
+    PlanToSubmit,
+    build_plan_request,
+    log_plans,
+    submit_for_head,
+)
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
+from foretell.engine.store.reports import CheckNotice
+from foretell.model.plan import PlanRequest
+from foretell.model.pull_request import PlanComment, PullRequest
+
+
+async def update_pull_request(
+    services: PullRequestServices, tx: Tx, pr_key: str, deliveries: Sequence[Delivery]
+) -> None:
+    """Apply webhook events to a locked pull request, and start or stop plans to match."""
+    update = await apply_events(services, await tx.get_pull_request_state(pr_key), deliveries)
+    if update is None:
+        return
+
+    pull_request = update.state.pull_request
+    if pull_request.is_open:
+        # The oldest delivery stays the same if more events arrive before a retry.
+        state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
+        # This comes last because it locks the old plans until `tx` ends. Submitting updates them
+        # in another transaction, which would wait for `tx` while `tx` waits for it.
+        await supersede_outdated_plans(services, tx, pull_request)
+    else:
+        # If it's reopened, the head needs a new plan, and a fork a new authorization.
+        state = replace(update.state, planned_sha="", requested_sha="")
+        await close_plans(services, tx, pull_request)
+
+    await tx.save_pull_request_state(pr_key, state, services.clock.now())
+
+
+async def _plan_head(
+    services: PullRequestServices, tx: Tx, update: PullRequestUpdate, delivery_id: str
+) -> PullRequestState:
+    """Submit the automatic and the requested plans, and return the state to save."""
+    state = update.state
+    pull_request = state.pull_request
+    comments = update.comments if passes_fork_filter(services.filters, state) else ()
+    if state.is_head_planned and not comments:
+        return state
+
+    deployments = await find_deployments(services, tx, pull_request)
+    named_per_comment = [_find_named_deployments(comment, deployments) for comment in comments]
+    requested = list(chain.from_iterable(named_per_comment))
+    selection = await _select_deployments(services, state, deployments, requested)
+
+    plans = []
+    if selection.selected:
+        request = await build_plan_request(services, pull_request, deployments)
+        plans = _make_plans(request, selection)
+    log_plans(pull_request, deployments, plans)
+    submitted = await submit_for_head(services, tx, state, plans, delivery_id=delivery_id)
+
+    for comment, named in zip(comments, named_per_comment, strict=True):
+        await add_reaction(services, comment, Reaction.SEEN if named else Reaction.CONFUSED)
+
+    if state.is_head_planned:
+        # The check exists. A requested plan replaces its notice "No deployment is affected".
+        return replace(state, notice=None) if submitted else state
+    return await start_check(
+        services, tx, state, deployments, submitted=submitted, refusal=selection.refusal
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    """The deployments to plan for a head.
+
+    Attributes:
+        requested: The selected deployments that a comment named.
+        untouched: The deployments that list their source files, none of which changed.
+        refusal: Why an affected deployment isn't selected, or None if all are.
+    """
+
+    selected: Deployments
+    requested: Deployments
+    untouched: Deployments
+    refusal: CheckNotice | None
+
+
+async def _select_deployments(
+    services: PullRequestServices,
+    state: PullRequestState,
+    deployments: Deployments,
+    requested: Deployments,
+) -> _Selection:
+    files = await fetch_changed_files(services, state.pull_request, deployments)
+    wanted = list(requested)
+    refusal = None
+    if not state.is_head_planned:
+        affected = await _find_affected_deployments(
+            services, state.pull_request, deployments, files
+        )
+        # A draft needs no notice if comments have requested every affected deployment.
+        if any(linked not in requested for linked in affected):
+            refusal = explain_why_not_planned(services.filters, state)
+        if refusal is None:
+            wanted += affected
+
+    return _Selection(
+        selected=[linked for linked in deployments if linked in wanted],
+        requested=requested,
+        untouched=find_untouched_deployments(deployments, files),
+        refusal=refusal,
+    )
+
+
+async def _find_affected_deployments(
+    services: PullRequestServices,
+    pull_request: PullRequest,
+    deployments: Deployments,
+    changed_files: frozenset[str] | None,
+) -> Deployments:
+    """Return the deployments that match a changed file, and those with an earlier plan.
+
+    If a push reverts a deployment's changes, only a new plan removes them from the comment.
+    """
+    changed = select_changed_deployments(services.filters, deployments, changed_files)
+    # Use a separate transaction to release the locks at once: they would block the submission.
+    async with services.store.begin() as tx:
+        planned_ids = {plan.deployment_id for plan in await lock_webhook_plans(tx, pull_request)}
+    return [
+        linked for linked in deployments if linked in changed or linked.deployment.id in planned_ids
+    ]
+
+
+def _find_named_deployments(comment: PlanComment, deployments: Deployments) -> Deployments:
+    """Return the deployments that a comment names, or [] if one of the names is unknown.
+
+    A comment without names selects all deployments.
+    """
+    if not comment.deployments:
+        return deployments
+
+    names = {name.lower() for name in comment.deployments}
+    unknown_names = set(names)
+    selected = []
+    for linked in deployments:
+        deployment = linked.deployment
+        aliases = {deployment.id.lower(), deployment.slug.lower(), deployment.name.lower()}
+        if names & aliases:
+            selected.append(linked)
+            unknown_names -= aliases
+    return [] if unknown_names else selected
+
+
+def _make_plans(request: PlanRequest, selection: _Selection) -> list[PlanToSubmit]:
+    """Copy the request for each selected deployment. Those without changed files come last."""
+    plans = []
+    for linked in sorted(selection.selected, key=lambda linked: linked in selection.untouched):
+        webhook = replace(
+            request.webhook,
+            is_requested=linked in selection.requested,
+            is_untouched=linked in selection.untouched,
+        )
+        deployment_request = replace(request, webhook=webhook)
+        plans.append(PlanToSubmit(linked.workspace_id, linked.deployment.id, deployment_request))
+    return plans
