@@ -1,13 +1,19 @@
-"""Retries: plan the errored targets again, and reuse the results of the other targets.
+"""Retry a plan: run its errored invocations again, and copy the results of the others.
 
-A retry's report covers all targets, so it replaces the earlier plan in the comment and the checks.
+An *invocation* is one agent, such as Argo CD, planning one *target*, such as a cluster. If one of
+50 clusters timed out, the retry is a new plan with all 50, of which 49 are copied. It can therefore
+replace the earlier plan in the comment and the checks.
+
+A result is copied only if the agent's input and the policy rules are unchanged. An invocation can
+also return *applications*, which are stored as child targets. They are copied or rerun with it.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
+from typing import NamedTuple
 
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.store.interface import Tx
@@ -23,15 +29,48 @@ from foretell.model.verdict import Rule, Verdict, VerdictStatus
 _DOUBLE_CLICK_TIME = timedelta(seconds=2)
 
 
+class _InvocationKey(NamedTuple):
+    """Identifies an invocation across plans, whose ids all differ."""
+
+    deployment: str
+    environment_name: str
+    resource_identifier: str
+    agent: AgentRef
+
+
+@dataclass(frozen=True, slots=True)
+class _PreviousInvocation:
+    """An invocation of the earlier plan, and the applications that it returned."""
+
+    key: _InvocationKey
+    state: InvocationState
+    applications: Sequence[tuple[TargetState, InvocationState]]
+
+    @property
+    def states(self) -> list[InvocationState]:
+        return [self.state, *(state for _, state in self.applications)]
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    """A previous invocation, with the target and agent input of its counterpart in the retry."""
+
+    previous: _PreviousInvocation
+    target_id: TargetId
+    context: DispatchContext
+
+
 async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None, now: datetime) -> str:
     """Return the idempotency key for a retry of `plan`.
 
     The key stays the same until shortly after the retry ends, so a double click makes one plan.
-    If `plan`'s own key starts with `webhook:`, so does the new key.
     """
+    # Keep the webhook's prefix, so that the next push stops the retry too.
     previous_key = await tx.get_idempotency_key(plan.id)
     prefix = WEBHOOK_KEY_PREFIX if previous_key.startswith(WEBHOOK_KEY_PREFIX) else ""
     key = f"{prefix}retry:{plan.id}:{target_id or ''}"
+
+    # Follow the chain of finished retries to a key that is unused, or whose retry is recent.
     while existing := await tx.find_plan_by_key(plan.workspace_id, plan.deployment_id, key):
         retry, _ = existing
         if retry.completed_at is None or now - retry.completed_at < _DOUBLE_CLICK_TIME:
@@ -50,68 +89,23 @@ async def reuse_results(
     previous_plan_id = plan.request.retry_of
     if previous_plan_id is None:
         return ()
-    planned_by_key = {
-        (planned.deployment, *planned.target.key, invocation.agent): (
-            planned.id,
-            invocation.context,
-        )
-        for planned in targets
-        for invocation in planned.invocations
-    }
+
     previous_targets = await tx.get_first_round(previous_plan_id)
-    candidates = []
-    for previous in _find_reusable_invocations(previous_targets, plan.request.retry_target):
-        target_id, context = planned_by_key.get(previous.key, (None, None))
-        if target_id and context and not context.base_identities:
-            candidates.append((previous, target_id, context))
+    reusable = _find_reusable_invocations(previous_targets, plan.request.retry_target)
+    candidates = _match_invocations(reusable, targets)
+
     policies = await tx.list_policies(plan.workspace_id)
-    identities = [context.identity for *_, context in candidates]
-    rules_by_candidate = await select_rules(selectors, policies, identities)
+    identities = [candidate.context.identity for candidate in candidates]
+    rules_per_candidate = await select_rules(selectors, policies, identities)
+
     reused_ids = set()
-    for (previous, target_id, context), rules in zip(candidates, rules_by_candidate, strict=True):
-        if not all(_has_valid_verdicts(state, rules) for state in previous.states):
-            continue  # rules need real values, which only the agent has
-        if await _copy_outcome(tx, previous, target_id, context, now):
-            reused_ids.add(context.invocation_id)
+    for candidate, rules in zip(candidates, rules_per_candidate, strict=True):
+        # Stored results are masked, so evaluating a changed rule requires a new call of the agent.
+        if not all(_has_valid_verdicts(state, rules) for state in candidate.previous.states):
+            continue
+        if await _copy_outcome(tx, candidate, now):
+            reused_ids.add(candidate.context.invocation_id)
     return reused_ids
-
-
-@dataclass(frozen=True, slots=True)
-class _PreviousInvocation:
-    """An invocation of the earlier plan, and the applications that it returned."""
-
-    target: TargetState
-    state: InvocationState
-    applications: Sequence[tuple[TargetState, InvocationState]]
-
-    @property
-    def key(self) -> tuple[str, str, str, AgentRef]:
-        target = self.target
-        return (
-            target.deployment,
-            target.environment_name,
-            target.resource_identifier,
-            self.state.agent,
-        )
-
-    @property
-    def states(self) -> list[InvocationState]:
-        return [self.state, *(state for _, state in self.applications)]
-
-
-def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> bool:
-    """Return whether the invocation needs no rules, or was checked against exactly these."""
-    if previous.status is Status.ERRORED or not previous.evidence.is_affected:
-        return True
-    if previous.evidence.matches_target_branch:
-        return True
-    if previous.status is Status.UNSUPPORTED:
-        return not rules
-    if any(verdict.status is VerdictStatus.ERRORED for verdict in previous.verdicts):
-        return False
-    return [verdict.rule_digest for verdict in previous.verdicts if not verdict.is_finding] == [
-        rule.digest() for rule in rules
-    ]
 
 
 def _find_reusable_invocations(
@@ -124,51 +118,96 @@ def _find_reusable_invocations(
     """
     messages = {target.id: aggregate_target(target).message for target in targets}
     retried_errors = {message for id, message in messages.items() if retry_target in (None, id)}
-    applications = defaultdict(list)
+
+    applications_by_parent = defaultdict(list)
     for target in targets:
         for state in target.invocations:
-            applications[target.parent_id, state.agent].append((target, state))
+            applications_by_parent[target.parent_id, state.agent].append((target, state))
 
     def is_retried(target: TargetState, state: InvocationState) -> bool:
         has_retried_error = state.status is Status.ERRORED and messages[target.id] in retried_errors
         return has_retried_error or state.status is Status.COMPUTING
 
-    for target in (target for target in targets if not target.parent_id):
+    for target in targets:
+        if target.parent_id:
+            continue
         for state in target.invocations:
-            own_applications = applications[target.id, state.agent]
-            if not any(starmap(is_retried, [(target, state), *own_applications])):
-                yield _PreviousInvocation(target, state, own_applications)
+            applications = applications_by_parent[target.id, state.agent]
+            if is_retried(target, state) or any(starmap(is_retried, applications)):
+                continue
+            key = _InvocationKey(
+                target.deployment, target.environment_name, target.resource_identifier, state.agent
+            )
+            yield _PreviousInvocation(key, state, applications)
 
 
-async def _copy_outcome(
-    tx: Tx,
-    previous: _PreviousInvocation,
-    target_id: TargetId,
-    context: DispatchContext,
-    now: datetime,
-) -> bool:
-    """Copy the previous results and verdicts, or status. Returns False if the input has changed."""
-    state, id = previous.state, context.invocation_id
-    previous_context = await tx.get_context(state.id)
-    if previous_context is None or _digest_input(previous_context) != _digest_input(context):
+def _match_invocations(
+    reusable: Iterable[_PreviousInvocation], targets: Sequence[PlannedTarget]
+) -> list[_Candidate]:
+    planned_by_key = {}
+    for planned in targets:
+        for invocation in planned.invocations:
+            key = _InvocationKey(planned.deployment, *planned.target.key, invocation.agent)
+            planned_by_key[key] = (planned.id, invocation.context)
+
+    candidates = []
+    for previous in reusable:
+        if previous.key not in planned_by_key:
+            continue
+        target_id, context = planned_by_key[previous.key]
+        if context is None:  # it can't run, and already has its final status
+            continue
+        # If the pull request renames or relabels a target, the rules for its old identity apply
+        # too. `reuse_results` compares only the rules for the new one.
+        if not context.base_identities:
+            candidates.append(_Candidate(previous, target_id, context))
+    return candidates
+
+
+def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> bool:
+    """Return whether the invocation needs no rules, or was checked against exactly these."""
+    # An error already fails the check, and rules skip targets that the pull request doesn't change.
+    if previous.status is Status.ERRORED or not previous.evidence.is_affected:
+        return True
+    if previous.evidence.matches_target_branch:
+        return True
+    if previous.status is Status.UNSUPPORTED:
+        return not rules
+    if any(verdict.status is VerdictStatus.ERRORED for verdict in previous.verdicts):
         return False
+
+    # Findings come from Foretell's built-in checks, and not from a policy rule.
+    evaluated = [verdict.rule_digest for verdict in previous.verdicts if not verdict.is_finding]
+    return evaluated == [rule.digest() for rule in rules]
+
+
+async def _copy_outcome(tx: Tx, candidate: _Candidate, now: datetime) -> bool:
+    """Copy the previous results and verdicts, or status. Returns False if the input has changed."""
+    state = candidate.previous.state
+    old_context = await tx.get_context(state.id)
+    if old_context is None or _digest_input(old_context) != _digest_input(candidate.context):
+        return False
+
+    invocation_id = candidate.context.invocation_id
     if not state.results:
         final_status = FinalStatus(state.status, state.reason, state.message)
-        return await tx.save_final_status(id, final_status, now)
-    if not await tx.save_done(id, await _read_outcome(tx, state), _copy_verdicts(state), now):
+        return await tx.save_final_status(invocation_id, final_status, now)
+    outcome = await _read_outcome(tx, state)
+    if not await tx.save_done(invocation_id, outcome, _copy_verdicts(state), now):
         return False
+
     applications = [
         PlannedApplication(
-            ApplicationResource(
+            resource=ApplicationResource(
                 target.resource_id, target.resource_identifier, target.resource_name
             ),
-            await _read_outcome(tx, application_state),
-            target.cluster,
-            _copy_verdicts(application_state),
+            done=await _read_outcome(tx, application_state),
+            cluster=target.cluster,
+            verdicts=_copy_verdicts(application_state),
         )
-        for target, application_state in previous.applications
+        for target, application_state in candidate.previous.applications
     ]
-    await tx.insert_applications(target_id, id, applications, now)
+    await tx.insert_applications(candidate.target_id, invocation_id, applications, now)
     return True
 
 
