@@ -1,13 +1,16 @@
-"""Combine the plans that the webhook started for a pull request's head into one report."""
+"""Combine the plans of a pull request's head commit into the report for one comment and check.
+
+The webhook starts one plan for each deployment, such as `web` and `database`. They are submitted
+one by one, so `web` can finish before the plan of `database` exists. The check must not pass then.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from itertools import starmap
 
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Tx
 from foretell.model.commit import CommitReport
-from foretell.model.plan import Plan
+from foretell.model.plan import Plan, PlanRequest
 from foretell.model.summary import PlanReport, needs_comment
 from foretell.report.risk import assess_risk
 
@@ -16,9 +19,9 @@ from foretell.report.risk import assess_risk
 class HeadReport:
     """The report on a pull request's head.
 
-    `is_complete` is False until every deployment that is planned automatically has a plan. Before
-    that, a check could pass although a missing plan fails. `needs_comment` says whether to create a
-    comment if there is none.
+    Attributes:
+        is_complete: Whether all automatic plans have been submitted. They may still be running.
+        needs_comment: Whether to create a comment if there is none yet.
     """
 
     report: CommitReport
@@ -36,37 +39,53 @@ async def load_head_report(
     plans = await tx.list_webhook_plans(plan)
     if not plans:
         return None
-    members: list[tuple[Plan, PlanReport]] = []
-    commits: list[CommitReport] = []
-    for member in plans:
-        if stored := await tx.get_report(member.id):
+
+    commits = []
+    deployment_reports: list[tuple[Plan, PlanReport]] = []
+    for head_plan in plans:
+        if stored := await tx.get_report(head_plan.id):
             stored = replace(stored, url=make_url(stored), github=None, push=None)
-            commits.append(await load_commit_report(tx, member, stored))
-            members += ((member, report) for report in commits[-1].plans)
-    report = CommitReport(
-        plan.request.tag,
-        tuple(sorted((item for _, item in members), key=lambda item: item.deployment_slug)),
-        tuple(file for commit in commits for file in commit.files),
-        tuple(text for commit in commits for text in commit.ambiguities),
-        plan.request.github,
-        tuple(text for commit in commits for text in commit.inventory_changes),
-        suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),
-        files_url=f"{plan.request.webhook.repository_url}/blob/{plan.request.tag}/",
-    )
+            commit = await load_commit_report(tx, head_plan, stored)
+            commits.append(commit)
+            # The plan of a whole repository has reports for several deployments.
+            deployment_reports.extend((head_plan, report) for report in commit.plans)
+    report = _merge_reports(plan.request, commits)
+
     is_complete = await _has_all_plans(tx, plan, plans)
-    knows_files = any(commit.lists_files for commit in commits)
-    if knows_files and not report.is_computing:
+    lists_changed_files = any(commit.lists_files for commit in commits)
+    if lists_changed_files and not report.is_computing:
         report = replace(report, risk=assess_risk(replace(report, is_whole=is_complete)))
-    is_only_deployment = is_complete and len(members) == 1 and not report.is_computing
-    has_news = report.has_unplanned_changes or any(starmap(_needs_comment, members))
-    return HeadReport(report, is_complete, is_only_deployment or has_news)
+
+    # A single deployment gets a comment even for "No changes".
+    is_single_result = is_complete and len(report.plans) == 1 and not report.is_computing
+    is_noteworthy = report.has_unplanned_changes or any(
+        _needs_comment(head_plan, deployment) for head_plan, deployment in deployment_reports
+    )
+    return HeadReport(report, is_complete, needs_comment=is_single_result or is_noteworthy)
+
+
+def _merge_reports(request: PlanRequest, commits: Sequence[CommitReport]) -> CommitReport:
+    reports = [report for commit in commits for report in commit.plans]
+    return CommitReport(
+        tag=request.tag,
+        plans=tuple(sorted(reports, key=lambda report: report.deployment_slug)),
+        files=tuple(file for commit in commits for file in commit.files),
+        ambiguities=tuple(text for commit in commits for text in commit.ambiguities),
+        github=request.github,
+        inventory_changes=tuple(text for commit in commits for text in commit.inventory_changes),
+        suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),
+        files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
+    )
 
 
 async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
-    webhook, ref = newest.request.webhook, newest.request.github
-    state = await tx.get_pull_request_state(webhook.pull_request_key)
+    ref = newest.request.github
+    state = await tx.get_pull_request_state(newest.request.webhook.pull_request_key)
+    # The `pull_request` step saves `planned_sha` only after it has submitted every plan.
     if state is None or ref is None or state.planned_sha != ref.sha:
         return False
+
+    # If the pull request was retargeted, plans against its previous base branch don't count.
     planned_ids = {
         plan.deployment_id
         for plan in plans

@@ -1,4 +1,4 @@
-"""Complete a stored plan. The steps `settle` and `conclude` share this."""
+"""Save a finished plan with its final report, for the steps `settle` and `conclude`."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -23,40 +23,11 @@ from foretell.report.document.encoding import encode_for_storage
 from foretell.system.clock import Clock
 
 
-@asynccontextmanager
-async def give_up_at_deadline(store: Store, clock: Clock, plan_id: PlanId) -> AsyncIterator[None]:
-    """Let errors propagate, so that the queue retries.
-
-    After the plan's deadline, an error fails the plan instead, unless the database was unavailable.
-    """
-    try:
-        yield
-    except Unavailable:
-        raise
-    except Exception as error:
-        async with store.begin() as tx:
-            has_failed = await _fail_if_overdue(tx, clock, plan_id, error)
-        if not has_failed:
-            raise
-
-
-async def _fail_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
-    """Fail the plan and return True if it's past its deadline and all invocations are settled."""
-    plan, now = await tx.get_plan(plan_id, lock=True), clock.now()
-    if plan is None or plan.status is not PlanStatus.COMPUTING:
-        return False
-    if now < plan.deadline_at or await tx.has_unsettled_invocations(plan_id):
-        return False
-    # Report only the type, because the error's text may contain secrets.
-    message = f"completing the plan kept failing until the deadline: {type(error).__name__}"
-    await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, now, message))
-    return True
-
-
 async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     report = await tx.get_report(plan.id)
     if report and await inherit_overrides(tx, plan, report):
+        # Policy overrides were carried over from an earlier push, which changes the report.
         report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
 
@@ -70,6 +41,8 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     )
     commit = await load_commit_report(tx, plan, report)
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
+
+    # `settle` doesn't lock the plan's row, so the plan may have been canceled in the meantime.
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
         await save_observed_versions(tx, plan, report)
@@ -79,14 +52,48 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
 async def _compare_with_previous_commit(
     tx: Tx, plan: Plan, report: PlanReport
 ) -> PushChanges | None:
-    """Save the digests of the plan's targets, and compare them with the previous commit's.
+    """Return how the results differ from the previous push, and save digests for the next one.
 
     Returns None if the plan has no pull request, or if no other commit has been planned.
     """
     supersede_key = make_supersede_key(plan.deployment_id, plan.request)
     if supersede_key is None or plan.request.github is None:
         return None
+
     planned_commit = compute_target_digests(plan.request.github.sha, report.targets)
     commits = update_commit_history(await tx.list_planned_commits(supersede_key), planned_commit)
     await tx.save_planned_commits(supersede_key, plan.deployment_id, commits)
     return compare_commits(commits)
+
+
+@asynccontextmanager
+async def give_up_at_deadline(store: Store, clock: Clock, plan_id: PlanId) -> AsyncIterator[None]:
+    """Fail the plan if the block raises after the plan's deadline, to end the queue's retries.
+
+    Earlier errors and outages propagate. Open the block's transaction inside this context, so that
+    it's rolled back and its locks are released before the failure is saved.
+    """
+    try:
+        yield
+    except Unavailable:
+        raise
+    except Exception as error:
+        async with store.begin() as tx:
+            has_failed = await _fail_if_overdue(tx, clock, plan_id, error)
+        if not has_failed:
+            raise
+
+
+async def _fail_if_overdue(tx: Tx, clock: Clock, plan_id: PlanId, error: Exception) -> bool:
+    """Fail the plan and return True if it's past its deadline and all its agents have finished."""
+    plan = await tx.get_plan(plan_id, lock=True)
+    now = clock.now()
+    if plan is None or plan.status is not PlanStatus.COMPUTING:
+        return False
+    if now < plan.deadline_at or await tx.has_unsettled_invocations(plan_id):
+        return False
+
+    # Report only the type, because the error's text may contain secrets.
+    message = f"completing the plan kept failing until the deadline: {type(error).__name__}"
+    await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, now, message))
+    return True

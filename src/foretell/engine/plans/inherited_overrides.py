@@ -1,7 +1,8 @@
 """Keep a pull request's overrides for as long as the overridden change stays the same.
 
-Each push to a pull request gets a new plan, even if it only rewords a commit, and so does each
-merge group. Such a plan inherits an earlier override if two digests match:
+An *override* is a person's decision to accept a change that a policy rule denied on a target, such
+as a cluster. Each push gets a new plan, even if it only rewords a commit, and so does each *merge
+group*, a commit of GitHub's merge queue. The new plan inherits an override if two digests match:
 
 - The *denial digest* covers what the person saw: the target branch, the target, its diffs, the
   version of the rule and its messages.
@@ -47,12 +48,13 @@ async def save_override_scope(
 async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
     """Apply the matching overrides of earlier plans. Return whether there are any."""
     webhook = plan.request.webhook
-    if not (webhook.pull_request_key and report.summary and report.summary.blocking):
+    is_blocked = report.summary and report.summary.blocking
+    if not webhook.pull_request_key or not is_blocked:
         return False
 
     earlier_by_digest = defaultdict[str, list[OverriddenDenial]](list)
-    keys = [webhook.pull_request_key, *webhook.queued_heads]
-    for earlier in await tx.list_overridden_denials(plan.deployment_id, keys):
+    pull_request_keys = [webhook.pull_request_key, *webhook.queued_heads]
+    for earlier in await tx.list_overridden_denials(plan.deployment_id, pull_request_keys):
         earlier_by_digest[earlier.denial_digest].append(earlier)
     if not earlier_by_digest:
         return False
@@ -61,8 +63,8 @@ async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
     for rollup, denial_digest in _list_denials(plan, report):
         for earlier in earlier_by_digest[denial_digest]:
             denial = _make_overridden_denial(plan, rollup, earlier.override_id, denial_digest)
-            is_queued = webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
-            if is_queued or earlier.content_digest == denial.content_digest:
+            covers_queued_head = webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
+            if covers_queued_head or earlier.content_digest == denial.content_digest:
                 inherited.append(denial)
     await tx.insert_overridden_denials(plan, inherited)
     return bool(inherited)
@@ -96,6 +98,8 @@ def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> 
         for verdict in rollup.verdicts
         if (verdict.policy, verdict.rule) == (policy, rule)
     ]
+
+    # Cut out the head's SHA: a line such as `image: web:3f2a9c1` differs after every push.
     sha_pattern = _compile_head_pattern(plan)
     diffs = [re.split(sha_pattern, result.diff or "") for result in rollup.results]
     target = rollup.target.deployment, rollup.target.ref
@@ -109,10 +113,15 @@ def _digest_content(plan: Plan, rollup: TargetRollup) -> str:
         for result in rollup.results
         if not sha_pattern.search(result.diff or "")
     ]
-    return digest("content1", plan.request.webhook.change_digest or plan.request.tag, hashes)
+
+    # If the changed files are unknown, use the head's SHA, so that only the same commit matches.
+    files_digest = plan.request.webhook.change_digest or plan.request.tag
+    return digest("content1", files_digest, hashes)
 
 
 def _compile_head_pattern(plan: Plan) -> re.Pattern[str]:
     """Match the head's SHA, in full or abbreviated. A diff can have it as a revision or a tag."""
-    sha = plan.request.tag
-    return re.compile("|".join(sha[:end] for end in range(len(sha), _SHORT_SHA_LENGTH - 1, -1)))
+    sha = plan.request.tag  # the webhook tags each plan with its commit
+    prefixes = [sha[:length] for length in range(_SHORT_SHA_LENGTH, len(sha) + 1)]
+    # Longest first, because a regular expression takes the first alternative that matches.
+    return re.compile("|".join(reversed(prefixes)))

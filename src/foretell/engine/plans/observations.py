@@ -1,7 +1,8 @@
-"""Save the facts about a deployment's targets that only a plan can read, for its page and API.
+"""Save information that plans discover about a deployment's targets, for its page and API.
 
-These are the revisions that Argo CD has synced, and the targets in a repository's own inventory.
-They are only displayed: each plan reads them again.
+A *target* is a resource in an environment, such as the cluster `eu-1` in `production`. Only a plan
+reads which revision Argo CD has synced there, or which targets a repository defines in its own
+files. The saved copies are for display: each plan reads the originals again.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,14 +14,16 @@ from foretell.model.summary import PlanReport
 
 
 async def save_repository_targets(tx: Tx, plan: Plan, targets: Sequence[PlannedTarget]) -> None:
-    """Save the targets of the plan's base, unless the plan covers only some.
+    """Replace the saved targets with those that exist at the plan's base commit.
 
-    The webhook's plans count only for the default branch. Other plans don't record which that is.
+    Skips plans that cover only some targets, and webhook plans for a non-default base branch.
     """
     webhook = plan.request.webhook
+    # For a plan from the API, both branch names are empty, so it counts as the default branch.
     if plan.request.has_selectors or webhook.base_branch != webhook.default_branch:
         return
 
+    # Omit targets that the pull request adds, and extra copies that use the base's configuration.
     observed = [
         ObservedTarget(
             deployment=planned.deployment,
@@ -44,6 +47,8 @@ async def save_observed_versions(tx: Tx, plan: Plan, report: PlanReport) -> None
     if not observed or plan.request.retry_of:
         return
 
+    # The whole list is replaced, so lock it, or two plans could lose each other's updates. Sort by
+    # time, because an older plan can finish after a newer one.
     observed += await tx.list_observed_targets(plan.deployment_id, lock=True)
     observed.sort(key=lambda target: target.observed_at)
     newest = {(target.environment_id, target.resource_id): target for target in observed}

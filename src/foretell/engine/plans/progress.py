@@ -1,7 +1,7 @@
 """Schedule the progress reports of a plan: the first one soon, then at growing intervals.
 
 The queue holds at most one waiting report job per plan, so one update covers all targets that
-settled since the last. To stay within GitHub's rate limits, a plan that runs for half an hour gets
+finished since the last. To stay within GitHub's rate limits, a plan that runs for half an hour gets
 only about seven updates.
 """
 
@@ -11,7 +11,7 @@ from foretell.engine.store.rows import Job, Step
 from foretell.model.plan import Plan
 
 FIRST_DELAY = timedelta(seconds=2)
-"""The time from the fan-out to the first progress report."""
+"""The time from creating a plan's targets (the fan-out) to the first progress report."""
 MIN_DELAY = timedelta(seconds=10)
 
 
@@ -26,4 +26,7 @@ def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
         return []
     if plan.fanned_out_at is None:  # the plan is being fanned out right now
         return [Job(Step.REPORT, plan.id, after=FIRST_DELAY)]
-    return [Job(Step.REPORT, plan.id, after=max(2 * (now - plan.created_at), MIN_DELAY))]
+
+    # Waiting twice the plan's age gives updates at about 12 s, 36 s, 108 s and so on.
+    age = now - plan.created_at
+    return [Job(Step.REPORT, plan.id, after=max(2 * age, MIN_DELAY))]

@@ -1,4 +1,13 @@
-"""The plan of a whole repository: one plan, with the targets of all deployments in it (ADR 26)."""
+"""Convert the stored plan of a whole repository into a report for each deployment (ADR 26).
+
+A server can register a repository as a single deployment, and read the actual deployments, such as
+`web` and `database`, from each commit. It stores one plan with all their targets (such as
+clusters), plus a `RepositoryRecord` with their names and the changed files. Comments and pages need
+a `CommitReport` instead, which has one `PlanReport` per deployment.
+
+Such a plan runs in rounds. The *first round* plans the known targets. Later rounds check for
+reverts, and render the changed files that no target has read.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -16,9 +25,11 @@ from foretell.report.risk import assess_risk
 
 @dataclass(frozen=True, slots=True)
 class FirstRound:
-    """A plan whose invocations have settled, with a report for each of its deployments.
+    """A plan whose first round has finished.
 
-    `workspace` has the workspace's deployment for the repository, and its policies.
+    Attributes:
+        workspace: The deployment that registers the repository, and the server's policies.
+        reports: One for each deployment in the repository.
     """
 
     plan: Plan
@@ -29,7 +40,7 @@ class FirstRound:
 
 @dataclass(frozen=True, slots=True)
 class ConcludedCommit:
-    """The report of a commit, and those invocations of its later rounds that have results."""
+    """The final report of a commit, and the agent calls of later rounds that returned results."""
 
     report: CommitReport
     invocations: Mapping[InvocationId, Invocation]
@@ -47,19 +58,20 @@ class RepositorySteps(Protocol):
         """Return the inputs of each deployment that the repository lists or that is discovered."""
 
     async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
-        """Finish the plan as a pipeline does after its first round. It saves nothing."""
+        """Run the later rounds in memory, without saving anything."""
 
 
 async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitReport:
-    """Return a stored report in the form that a pipeline has.
+    """Convert the report of any stored plan to a `CommitReport`.
 
-    Only a completed plan has a risk, and only that of a whole repository has changed files. The
-    risk isn't stored with them, because an override changes it.
+    Only a completed plan gets a risk rating. It's computed on each load, because overriding a
+    policy denial changes it.
     """
     commit = CommitReport.from_plan(report)
     if report.status is not PlanStatus.COMPLETED:
         return commit
 
+    # The report is partial if selectors omit targets, or other plans cover parts of the repository.
     is_whole = not plan.request.has_selectors
     if record := await tx.get_repository_record(plan.id):
         commit = _make_repository_report(report, record)
@@ -81,9 +93,10 @@ def _make_repository_report(report: PlanReport, record: RepositoryRecord) -> Com
 
 
 def split_by_deployment(report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:
-    """Return a report for each deployment of the repository, as a pipeline has them."""
+    """Return a report for each deployment of the repository, even if it has no targets."""
     targets = defaultdict(list)
     for rollup in report.targets:
+        # A target carries its deployment's slug only in a report that mixes deployments.
         target = replace(rollup.target, deployment="")
         targets[rollup.target.deployment].append(replace(rollup, target=target, deployment=""))
     return [
