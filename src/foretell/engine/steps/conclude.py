@@ -1,8 +1,11 @@
-"""Step 4b: finish the plan of a whole repository, after the workers have run its first round.
+"""Step 4b: run the later rounds of a whole repository's plan, and complete it.
 
-`planning/commit.py` says what that takes. It runs in this worker's memory, with no transaction
-open, and one transaction then saves it all. So if the worker dies, the next one simply starts
-again.
+In the *first round*, workers planned the known targets, such as clusters. Later rounds check for
+reverts, and render the changed files that no target has read (see `planning/commit.py`). They can
+add targets, and replace those of the first round.
+
+The later rounds run in memory, with no transaction open, and one transaction saves their results.
+If the worker dies, the next one starts again.
 """
 
 import asyncio
@@ -33,15 +36,20 @@ async def conclude(
         first_round = await _load_first_round(store, plan_id)
         if first_round is None:
             return
-        concluded, failure = None, ""
+
+        concluded = None
+        failure = ""
         try:
             concluded = await _conclude_unless_stopped(store, repository, first_round)
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
             failure = error.message
+
         async with store.begin() as tx:
+            # Check again under the lock: the plan may have been stopped in the meantime, or a
+            # duplicate of this job may have saved its own targets.
             plan = await tx.get_plan(plan_id, lock=True)
             if plan is None or plan.status is not PlanStatus.COMPUTING:
-                return  # it was stopped, or another worker was faster
+                return
             if concluded:
                 await _save(tx, first_round, concluded, clock.now())
             else:
@@ -57,6 +65,8 @@ async def _load_first_round(store: Store, plan_id: PlanId) -> FirstRound | None:
         report = await tx.get_report(plan_id)
         if record is None or report is None:
             return None
+
+        # The stored plan is still computing, but its first round is complete.
         reports = split_by_deployment(replace(report, status=PlanStatus.COMPLETED), record)
         return FirstRound(plan, await tx.get_plan_inputs(plan), record, reports)
 
@@ -64,7 +74,10 @@ async def _load_first_round(store: Store, plan_id: PlanId) -> FirstRound | None:
 async def _conclude_unless_stopped(
     store: Store, repository: RepositorySteps, first_round: FirstRound
 ) -> ConcludedCommit | None:
-    """Return None once the plan has ended, so that a newer push doesn't wait for old renders."""
+    """Run the later rounds. If the plan ends meanwhile, cancel them and return None.
+
+    Canceling frees the worker, so that a newer push doesn't wait for outdated renders.
+    """
     task = asyncio.create_task(repository.conclude(first_round))
     try:
         while True:
@@ -82,27 +95,34 @@ async def _conclude_unless_stopped(
 
 async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now: datetime) -> None:
     """Save how the commit's report differs from the first round, and complete the plan."""
-    plan, report = first_round.plan, concluded.report
-    first_ids = set[TargetId]()
+    plan = first_round.plan
+    report = concluded.report
+    first_round_ids = set[TargetId]()
     for deployment in first_round.reports:
-        first_ids.update(rollup.target.id for rollup in deployment.targets)
-    added = []
+        first_round_ids.update(result.target.id for result in deployment.targets)
+
+    added_targets = []
     for deployment in report.plans:
-        for rollup in deployment.targets:
-            if rollup.target.id not in first_ids:
-                added.append(replace(rollup.target, deployment=deployment.deployment_slug))
-    await tx.mark_replaced(first_ids - {rollup.target.id for rollup in report.targets})
-    await tx.insert_later_targets(plan, added, concluded.invocations, now)
+        for result in deployment.targets:
+            if result.target.id not in first_round_ids:
+                added_targets.append(replace(result.target, deployment=deployment.deployment_slug))
+
+    final_ids = {result.target.id for result in report.targets}
+    await tx.mark_replaced(first_round_ids - final_ids)
+    await tx.insert_later_targets(plan, added_targets, concluded.invocations, now)
 
     record = replace(
         first_round.record,
-        deployments={item.deployment_slug: item.deployment_name for item in report.plans},
+        deployments={
+            deployment.deployment_slug: deployment.deployment_name for deployment in report.plans
+        },
         ambiguities=report.ambiguities,
         suggestions=report.suggestions,
         inventory_changes=report.inventory_changes,
         files=report.files,
     )
     await tx.save_repository_record(plan.id, record)
+
     if paths := [file.path for file in report.uncovered_files]:
         plan = replace(plan, message=f"changed, but not covered: {join_names(paths)}")
     await save_completed_plan(tx, plan.complete(now))

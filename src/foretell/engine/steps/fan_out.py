@@ -1,4 +1,12 @@
-"""Step 2: turn a plan into targets, and each target's job agents into invocations."""
+"""Step 2: expand a plan into targets and invocations, and enqueue their `invoke` jobs.
+
+A *target* is a resource in an environment, such as the cluster `eu-1` in `production`. An
+*invocation* is one agent, such as Helm or Argo CD, planning one target. Selectors pick both from
+the *inventory*, the list of deployments, environments, resources and agents.
+
+The inventory usually comes from the server's database. For the plan of a whole repository it comes
+from the pull request, so it's untrusted and its size is limited.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -21,28 +29,18 @@ from foretell.engine.targets.builder import TargetBuilder
 from foretell.engine.targets.render_groups import make_invoke_jobs
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import (
-    make_version,
-)
-from foretell.model.plan import (
-    Plan,
-    PlanId,
-    PlanReason,
-    PlanRequest,
-    PlanStatus,
-)
-from foretell.model.target import (
-    SelectorMatcher,
-)
+from foretell.model.context import make_version
+from foretell.model.plan import Plan, PlanId, PlanReason, PlanRequest, PlanStatus
+from foretell.model.target import SelectorMatcher
 from foretell.system.clock import Clock
 
 _SLACK_PER_JOB = timedelta(seconds=10)
 MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
 MAX_REPOSITORY_TARGETS = 10_000
-"""How many targets a repository's own inventory can have, without their applications."""
+"""The limit for a repository's own inventory. Applications within a cluster don't count."""
 MAX_REPOSITORY_AGENT_CHECKS = 100_000
-"""The limit for its deployments times its job agents, which the worker's own process checks."""
+"""The limit for a repository's deployments times agents. These checks run outside the sandbox."""
 
 
 async def fan_out(  # noqa: PLR0913 - a step gets each of its services
@@ -56,17 +54,18 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
-    An invalid selector fails the plan: trying again would give the same error.
+    Invalid input, such as a broken selector, fails the plan: a retry would give the same error.
     """
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         if plan is None or not _needs_targets(plan):
             return
         inputs = await tx.get_plan_inputs(plan)
+
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     targets: Sequence[PlannedTarget] = ()
     record = None
-    failure = ""
+    failure = None
     try:
         inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
         if inputs.deployment.repository and repository:
@@ -77,20 +76,27 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
+        # `str` appends the individual problems, such as the invalid fields of an inventory file.
         failure = str(error) if inputs.deployment.repository else error.message
     jobs = await asyncio.to_thread(make_invoke_jobs, () if failure else targets, agents)
+
     async with store.begin() as tx:
+        # Check again under the lock: the plan may have been canceled in the meantime, or a
+        # duplicate of this job may have saved its own targets.
         plan = await tx.get_plan(plan_id, lock=True)
         if plan is None or not _needs_targets(plan):
             return
         if failure:
             await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), failure))
             return
+
         await tx.insert_targets(plan, targets, clock.now())
         if record:
             await tx.save_repository_record(plan.id, record)
             await save_repository_targets(tx, plan, targets)
-        reused_ids = await reuse_results(tx, selectors, plan, targets, clock.now())
+
+        # A retry copies earlier results into the rows that were just inserted.
+        reused_ids = await reuse_results(tx, selectors, plan, targets, now=clock.now())
         jobs = [job for job in jobs if job.id not in reused_ids]
         if jobs:
             await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
@@ -99,9 +105,10 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
 
 
 def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
-    """Give each job more slack than the one before it, so that smaller plans can overtake.
+    """Stagger the jobs, so that a plan with 2,000 targets doesn't hold up smaller ones (ADR 52).
 
-    All slack ends halfway to the deadline. From then on, no newer plan goes first (ADR 52).
+    `slack` is how long a job lets newer jobs go first: 0 s, 10 s, 20 s and so on. It ends halfway
+    to the plan's deadline at the latest, so that a large plan isn't starved.
     """
     limit = (plan.deadline_at - plan.created_at) / 2
     spread = []
@@ -129,13 +136,16 @@ async def build_targets(
 ) -> tuple[PlannedTarget, ...]:
     """Return the plan's targets with their invocations and contexts.
 
-    An invocation that can't run is returned as settled, for example if no agent matches or a
-    variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
+    An invocation that can't run already has its final status, for example if no agent matches or
+    a variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
     agent_checks = check_agents(plan, inputs, agents)
-    if inputs.authority is None and inputs.owner is None:
-        return await selectors.run(_build_targets, plan, inputs, agent_checks)
-    targets = await selectors.run_untrusted(_build_targets, plan, inputs, agent_checks)
+    # Either field is set only if the inventory comes from a pull request or its repository.
+    is_trusted = inputs.authority is None and inputs.owner is None
+    if is_trusted:
+        return await selectors.run(_expand_deployment, plan, inputs, agent_checks)
+
+    targets = await selectors.run_untrusted(_expand_deployment, plan, inputs, agent_checks)
     _check_target_count(len(targets))
     return targets
 
@@ -149,29 +159,35 @@ async def _build_repository_targets(
             "the repository has too many deployments and job agents for a server: remove job "
             "agents from its inventory"
         )
+
     checked = [(inputs, check_agents(plan, inputs, agents)) for inputs in all_inputs]
-    return await selectors.run_untrusted(_build_all_targets, plan, checked)
+    return await selectors.run_untrusted(_expand_repository, plan, checked)
 
 
-def _build_targets(
+def _expand_deployment(
     plan: Plan, inputs: PlanInputs, agent_checks: AgentChecks, matches: SelectorMatcher
 ) -> tuple[PlannedTarget, ...]:
+    """Build one deployment's targets in the sandbox of `Selectors`, which supplies `matches`."""
     targets = TargetBuilder(plan, inputs, agent_checks, matches).build()
     if not (inputs.base_configs and inputs.changes):
         return targets
+
+    # A pull request could hide a change by also editing the inventory. So add the targets as the
+    # base branch configures them, where they differ (ADR 30).
     configs = (replace(config, owner=inputs.owner) for config in inputs.base_configs)
     builders = (TargetBuilder(plan, config, agent_checks, matches) for config in configs)
-    others = (target for builder in builders for target in builder.build())
-    return add_base_config_targets(targets, others, inputs.changes)
+    base_targets = (target for builder in builders for target in builder.build())
+    return add_base_config_targets(targets, base_targets, inputs.changes)
 
 
-def _build_all_targets(
+def _expand_repository(
     plan: Plan, checked: Sequence[tuple[PlanInputs, AgentChecks]], matches: SelectorMatcher
 ) -> list[PlannedTarget]:
+    """Build the targets of all deployments in a single call to the sandbox."""
     targets = [
         replace(target, deployment=inputs.deployment.slug)
         for inputs, agent_checks in checked
-        for target in _build_targets(plan, inputs, agent_checks, matches)
+        for target in _expand_deployment(plan, inputs, agent_checks, matches)
     ]
     _check_target_count(len(targets))
     return targets

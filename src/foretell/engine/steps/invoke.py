@@ -1,6 +1,11 @@
-"""Step 3: call one job agent for one target until it finishes or times out, then run the rules.
+"""Step 3: call an agent, evaluate the policy rules on its results, and save both.
 
-If a worker dies before it saves the results, the agent is called again with its last saved state.
+An *invocation* is one agent, such as Helm, planning one target, such as a cluster. Each run of this
+job is one *attempt*. An agent that waits for a remote run returns `Pending` with its state, and the
+job is requeued until the agent finishes or times out.
+
+No transaction is open during the call. If a worker dies, the agent is called again with its last
+saved state. If two workers finish the same invocation, the store accepts only the first result.
 """
 
 import asyncio
@@ -30,6 +35,8 @@ from foretell.system.tool_log import explain_tools, report_activity
 from foretell.text.wording import pluralize
 
 _MAX_RETRY_DELAY = timedelta(seconds=60)
+_MAX_BACKOFF_DOUBLINGS = 6
+"""Enough to reach `_MAX_RETRY_DELAY`. An unbounded exponent would overflow `timedelta`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,31 +57,37 @@ AgentResponse = Done | FinalStatus | Requeue
 async def invoke(
     store: Store, agents: Agents, gate: PolicyGate, clock: Clock, invocation_id: InvocationId
 ) -> None:
-    """Call the agent, and save its response together with the verdicts and the next job."""
+    """Call the agent, and save its response with the rules' verdicts and the next job."""
     async with store.begin() as tx:
         invocation = await tx.start_attempt(invocation_id, clock.now())
-    if invocation is None:
+    if invocation is None:  # already finished, or deleted
         return
+
     response = await run_attempt(agents, clock, invocation)
     if isinstance(response, Requeue):
         async with store.begin() as tx:
             is_saved = await _save_requeue(tx, invocation, response)
     else:
+        # Changes that are merged but not yet deployed must not count against this pull request.
         response = await exempt_undeployed_changes(agents, invocation, response)
         policies: Sequence[Policy] = ()
         if invocation.has_policies:
             async with store.begin() as tx:
                 policies = await tx.list_policies(invocation.context.workspace_id)
+
+        # Evaluate before saving: rules need the unmasked values, which are never stored (ADR 16).
         evaluation = await evaluate_response(gate, policies, invocation.context, response)
         async with store.begin() as tx:
             is_saved = await _save_evaluation(tx, invocation, evaluation, clock.now())
+
     if not is_saved:
-        # The plan was stopped during the call, so clean up what the agent just created.
+        # Another job ended the invocation during the call, for example because the plan was
+        # canceled. Its cleanup may have missed the objects that this call created.
         await abandon_invocation(agents, invocation)
 
 
 async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> bool:
-    """Save the agent's state, and enqueue its next call. Return False if it has ended."""
+    """Save the agent's state, and enqueue the next attempt. False if the invocation has ended."""
     if requeue.pending:
         is_saved = await tx.save_pending(invocation.id, requeue.pending)
     else:
@@ -87,7 +100,7 @@ async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> boo
 async def _save_evaluation(
     tx: Tx, invocation: Invocation, evaluation: EvaluatedResponse, now: datetime
 ) -> bool:
-    """Save the response with its verdicts, and enqueue `settle`. Return False if it has ended."""
+    """Save the response and verdicts, and enqueue `settle`. False if the invocation has ended."""
     if isinstance(evaluation.response, Done):
         if not await tx.save_done(invocation.id, evaluation.response, evaluation.verdicts, now):
             return False
@@ -98,6 +111,7 @@ async def _save_evaluation(
         if not await tx.save_final_status(invocation.id, evaluation.response, now):
             return False
         await tx.insert_verdicts(invocation.id, evaluation.verdicts, now)
+
     await tx.enqueue([Job(Step.SETTLE, invocation.plan_id)])
     return True
 
@@ -111,10 +125,11 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     agent = agents.find(invocation.context.agent.type)
     if agent is None:
         message = describe_missing_agent(invocation.context.agent.type, agents)
-        return FinalStatus(Status.UNSUPPORTED, "", message)
+        return FinalStatus(Status.UNSUPPORTED, message=message)
     if failure := _make_status_if_stopped_or_overdue(invocation, clock.now()):
         await abandon_invocation(agents, invocation)
         return failure
+
     timeout = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
         async with timeout:
@@ -131,7 +146,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
 
 
 def _report_bug(agent: Agent, error: Exception) -> FinalStatus:
-    """Log the stack, and return an error status. Neither has the message, which may be secret."""
+    """Log the stack, and return an error status. Omit the error's text: it may contain secrets."""
     get_log().error("plan.crashed", stack_trace=format_stack(error))
     notice = BUG_NOTICE
     if not type(agent).__module__.startswith("foretell."):
@@ -158,6 +173,7 @@ def _make_status_if_stopped_or_overdue(invocation: Invocation, now: datetime) ->
     """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
+        # The API spells this reason "cancelled", but messages use American spelling.
         verb = "canceled" if reason == PlanReason.CANCELED else reason
         return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
     if now >= invocation.compute_deadline(now):
@@ -167,9 +183,12 @@ def _make_status_if_stopped_or_overdue(invocation: Invocation, now: datetime) ->
 
 
 def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
-    when = f"after {int(invocation.timeout.total_seconds())} s"
-    if invocation.compute_deadline(now) < (invocation.started_at or now) + invocation.timeout:
+    agent_deadline = (invocation.started_at or now) + invocation.timeout
+    if invocation.compute_deadline(now) < agent_deadline:
         when = "at the plan's deadline"
+    else:
+        when = f"after {int(invocation.timeout.total_seconds())} s"
+
     attempts = pluralize(invocation.attempts, "attempt")
     last_error = f". Last error: {invocation.message}" if invocation.message else ""
     return FinalStatus(Status.ERRORED, "timeout", f"timed out {when} ({attempts}){last_error}")
@@ -181,12 +200,13 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
     identifier = str(context.side.resource.get("identifier"))
     with explain_tools(f"target {identifier}"), report_activity(identifier):
         outcome: object = await agent.plan(context, invocation.state)
+
     match outcome:
         case Pending():
             delay = min(outcome.after, _compute_time_left(invocation, clock))
             return Requeue(delay, outcome.message, outcome)
         case Unsupported():
-            return FinalStatus(Status.UNSUPPORTED, "", outcome.message)
+            return FinalStatus(Status.UNSUPPORTED, message=outcome.message)
         case Done():
             for done in (outcome, *outcome.applications.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
@@ -198,7 +218,8 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
 
 def _requeue_with_backoff(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> Requeue:
     """Back off for 1 s, 2 s, 4 s … 60 s, unless the error has a `retry_after`."""
-    backoff = min(timedelta(seconds=2 ** min(invocation.attempts - 1, 6)), _MAX_RETRY_DELAY)
+    doublings = min(invocation.attempts - 1, _MAX_BACKOFF_DOUBLINGS)
+    backoff = min(timedelta(seconds=2**doublings), _MAX_RETRY_DELAY)
     delay = min(error.retry_after or backoff, _compute_time_left(invocation, clock))
     return Requeue(delay, error.message)
 

@@ -1,4 +1,9 @@
-"""Override the denials of a policy rule in a completed plan."""
+"""Override the denials of a policy rule in a completed plan.
+
+A rule gives a *verdict* on each target, such as the cluster `production/eu-1`. A `TargetRollup`
+holds a target's results and verdicts. A denial by a mandatory rule fails the pull request's check
+until enough people with the role that the policy requires have overridden it.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -18,13 +23,17 @@ from foretell.report.document.encoding import encode_for_storage
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 
+_MAX_RULES_IN_ERROR = 20
+_MAX_TARGETS_IN_ERROR = 10
+
 
 @dataclass(frozen=True, slots=True)
 class OverrideRequest:
     """The denials to override.
 
-    `target` is an id or `environment/resource`, "" for all targets that the rule denied. `policy`
-    is needed only if several policies have a rule of this name.
+    Attributes:
+        policy: Needed only if several policies have a rule of this name.
+        target: An id or `environment/resource`. By default, all targets that the rule denied.
     """
 
     plan_id: PlanId
@@ -45,10 +54,12 @@ class Person:
 
 @dataclass(frozen=True, slots=True)
 class OverrideResult:
-    """The result of an override.
+    """The state of a denial after an override.
 
-    `override_count` people have overridden the denial, and the policy requires `required_count`.
-    `blocks` says whether the rule still fails the check.
+    Attributes:
+        override_count: How many people have overridden it.
+        required_count: How many people the policy requires.
+        blocks: Whether the rule still fails the check.
     """
 
     record: OverrideRecord
@@ -64,10 +75,6 @@ class _TargetVerdict:
     rollup: TargetRollup
     verdict: Verdict
 
-    @property
-    def can_be_overridden(self) -> bool:
-        return self.verdict.status is VerdictStatus.DENIED and self.verdict.mandatory
-
 
 async def override(
     store: Store, clock: Clock, person: Person, request: OverrideRequest
@@ -78,10 +85,11 @@ async def override(
     nothing to override, and Forbidden if the person lacks the required role.
     """
     async with store.begin() as tx:
-        plan, report = await _read_completed_plan(tx, request.plan_id)
+        plan, report = await _lock_completed_plan(tx, request.plan_id)
         denials = _find_denials(report, request)
         _check_permission(denials, person)
-        override = Override(person.name, request.reason, clock.now())
+
+        decision = Override(person.name, request.reason, clock.now())
         target_id = denials[0].rollup.target.id if request.target else None
         record = OverrideRecord(
             id=new_id(),
@@ -90,23 +98,28 @@ async def override(
             plan_id=plan.id,
             token_id=person.token_id,
             plan_override=PlanOverride(
-                override, denials[0].verdict.policy, request.rule, target_id
+                decision, denials[0].verdict.policy, request.rule, target_id
             ),
             subject=_describe_denials(report, denials),
         )
         await tx.insert_override(record)
         await save_override_scope(tx, plan, record, [denial.rollup for denial in denials])
+
+        # Read the report again: the store now includes this override in its verdicts.
         new_report = await tx.get_report(plan.id)
         assert new_report is not None, "the plan was locked in this transaction"
         commit = await load_commit_report(tx, plan, new_report)
-        whole, headline, brief = await asyncio.to_thread(encode_for_storage, new_report, commit)
-        await tx.save_overridden_plan(plan, whole)
-        await tx.save_overview(plan.id, headline, brief)
+        report_json, headline, brief_json = await asyncio.to_thread(
+            encode_for_storage, new_report, commit
+        )
+        await tx.save_overridden_plan(plan, report_json)
+        await tx.save_overview(plan.id, headline, brief_json)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
+
     return _summarize_override(record, new_report, {denial.rollup.target.id for denial in denials})
 
 
-async def _read_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
+async def _lock_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
     # Lock the plan, so that two simultaneous overrides both end up in the saved report.
     plan = await tx.get_plan(plan_id, lock=True)
     report = await tx.get_report(plan_id) if plan else None
@@ -128,20 +141,26 @@ def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetV
     ]
     if not verdicts:
         rules = sorted({verdict.rule for rollup in rollups for verdict in rollup.verdicts})
-        available = ", ".join(rules[:20]) or "none"
+        available = ", ".join(rules[:_MAX_RULES_IN_ERROR]) or "none"
         raise _make_field_error(
             "rule", f"the plan has no rule {request.rule!r}; rules: {available}"
         )
+
     policies = sorted({entry.verdict.policy for entry in verdicts})
     if len(policies) > 1:
         names = ", ".join(policies)
         raise _make_field_error(
             "policy", f"several policies have this rule, select one of them: {names}"
         )
-    denials = [entry for entry in verdicts if entry.can_be_overridden]
+
+    denials = [entry for entry in verdicts if _can_be_overridden(entry.verdict)]
     if not denials:
         raise Conflict(_explain_nothing_to_override([entry.verdict for entry in verdicts]))
     return denials
+
+
+def _can_be_overridden(verdict: Verdict) -> bool:
+    return verdict.status is VerdictStatus.DENIED and verdict.mandatory
 
 
 def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
@@ -158,13 +177,17 @@ def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
 
 def _find_targets(report: PlanReport, target: str) -> list[TargetRollup]:
     """Return the one target with this name or id, or all targets if `target` is empty."""
-    rollups = [rollup for rollup in report.targets if not target or rollup.target.has_name(target)]
-    if target and not rollups:
-        available = ", ".join(rollup.target.ref for rollup in report.targets[:10]) or "none"
+    if not target:
+        return list(report.targets)
+
+    rollups = [rollup for rollup in report.targets if rollup.target.has_name(target)]
+    if not rollups:
+        examples = report.targets[:_MAX_TARGETS_IN_ERROR]
+        available = ", ".join(rollup.target.ref for rollup in examples) or "none"
         raise _make_field_error(
             "target", f"this plan has no target {target!r}; targets: {available}"
         )
-    if target and len(rollups) > 1:
+    if len(rollups) > 1:
         target_ids = ", ".join(rollup.target.id for rollup in rollups)
         raise _make_field_error(
             "target", f"several targets have the name {target!r}, use an id: {target_ids}"
@@ -189,18 +212,17 @@ def _check_permission(denials: Sequence[_TargetVerdict], person: Person) -> None
 
 def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> dict[str, object]:
     """Describe the denials for the audit log, which is kept longer than the plan."""
-    return {
-        "deployment": report.deployment_slug,
-        "version": report.tag,
-        "denied": [
+    denied = []
+    for denial in denials:
+        target = denial.rollup.target
+        denied.append(
             {
-                "environment": denial.rollup.target.environment_name,
-                "resource": denial.rollup.target.resource_identifier,
+                "environment": target.environment_name,
+                "resource": target.resource_identifier,
                 "messages": [reason.message for reason in denial.verdict.denials],
             }
-            for denial in denials
-        ],
-    }
+        )
+    return {"deployment": report.deployment_slug, "version": report.tag, "denied": denied}
 
 
 def _summarize_override(
@@ -214,16 +236,15 @@ def _summarize_override(
     verdicts = [
         verdict
         for rollup in report.targets
+        if rollup.target.id in target_ids
         for verdict in rollup.verdicts
-        if rollup.target.id in target_ids and (verdict.policy, verdict.rule) == policy_and_rule
-        if _TargetVerdict(rollup, verdict).can_be_overridden
+        if (verdict.policy, verdict.rule) == policy_and_rule and _can_be_overridden(verdict)
     ]
-    least_overridden = max(
-        verdicts,
-        key=lambda verdict: (
-            verdict.override_requirement.count - len(list_overriders(verdict.overrides))
-        ),
-    )
+
+    def count_missing_overrides(verdict: Verdict) -> int:
+        return verdict.override_requirement.count - len(list_overriders(verdict.overrides))
+
+    least_overridden = max(verdicts, key=count_missing_overrides)
     return OverrideResult(
         record=record,
         override_count=len(list_overriders(least_overridden.overrides)),

@@ -14,22 +14,27 @@ _log = structlog.get_logger()
 
 
 async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -> None:
-    """Call all reporters with the current state of the plan.
+    """Publish the plan's current state with each reporter, even if another one fails.
 
-    Raises ExceptionGroup with the errors, so that the queue tries again. After a rate limit,
-    all reporters are called again later.
+    After a rate limit, all reporters are called again later.
+
+    Raises:
+        ExceptionGroup: The reporters' other errors. The queue retries the job.
     """
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         publish = await _prepare_report(tx, plan) if plan else None
     if plan is None or publish is None:
         return
+
     if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
         # Log why the pull request gets no comment.
         _log.warning(
             "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
         )
-    errors, delays = [], []
+
+    errors = []
+    delays = []
     for reporter in reporters:
         try:
             await publish(reporter)
@@ -37,6 +42,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
             delays.append(error.retry_after)
         except Exception as error:
             errors.append(error)
+
     if delays:
         async with store.begin() as tx:
             await tx.enqueue([Job(Step.REPORT, plan_id, after=max(delays))])
@@ -46,11 +52,17 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
 
 async def _prepare_report(tx: Tx, plan: Plan) -> Callable[[Reporter], Awaitable[None]] | None:
     """Return the call to make for each reporter, or None if there is nothing to do."""
-    if not plan.request.webhook.pull_request_key:
+    is_from_webhook = bool(plan.request.webhook.pull_request_key)
+    if not is_from_webhook:
         plan_report = await tx.get_report(plan.id)
-        return None if plan_report is None else lambda reporter: reporter.report(plan, plan_report)
-    # The newest plan of a head reports for all of them, so that the queue merges their jobs.
-    newest = next(iter(await tx.list_webhook_plans(plan)), plan)
+        if plan_report is None:
+            return None
+        return lambda reporter: reporter.report(plan, plan_report)
+
+    # The webhook starts a plan for each deployment, and those of one commit share a comment and a
+    # check. Forward to the newest plan: the queue merges waiting jobs that have the same id.
+    commit_plans = await tx.list_webhook_plans(plan)
+    newest = commit_plans[0] if commit_plans else plan
     if newest.id != plan.id:
         await tx.enqueue([Job(Step.REPORT, newest.id)])
         return None

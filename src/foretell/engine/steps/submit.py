@@ -1,4 +1,9 @@
-"""Step 1: create a plan and its first job. Also cancel a plan."""
+"""Step 1: save a new plan and enqueue its `fan_out` job. Also cancel a plan.
+
+A request creates at most one plan, even if the client repeats it with the same idempotency key or
+the database connection breaks. The plan *supersedes* (stops and replaces) older plans of the same
+deployment, pull request and selectors.
+"""
 
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
@@ -56,14 +61,19 @@ async def submit(
 ) -> Plan:
     """Save and return a new plan, or return the existing one with the same idempotency key.
 
-    Supersedes older plans with the same pull request and selectors. Raises InvalidRequest for an
-    invalid selector, a secret reference, or a key that was used with another body; Conflict for the
-    retry of an outdated plan; and RateLimited. If the database fails, Unavailable means that the
-    plan wasn't saved, and OutcomeUnknown that it may have been.
+    Raises:
+        InvalidRequest: The request has an invalid selector or a secret reference, or its key was
+            used with another body.
+        Conflict: The request retries a plan that is outdated.
+        RateLimited: The deployment or workspace has too many plans.
+        Unavailable: The database failed, and the plan wasn't saved.
+        OutcomeUnknown: The database failed during the commit, and the plan may have been saved.
     """
     request = submission.request
     await _check_selectors(selectors, request)
     reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
+
+    # All attempts use the same id, so each can find a plan that an earlier one has committed.
     plan = make_plan(submission, PlanId(new_id()), clock.now(), limits)
     commit_error: OutcomeUnknown | None = None
     for attempt in range(_SAVE_ATTEMPTS):
@@ -77,7 +87,9 @@ async def submit(
         except OutcomeUnknown as error:
             commit_error = error
         except Unavailable as error:
+            # After an unconfirmed commit, Unavailable would wrongly promise that nothing was saved.
             raise commit_error or error from None
+
     assert commit_error is not None, "the loop ends only after an OutcomeUnknown"
     raise commit_error
 
@@ -86,10 +98,14 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
     """Save and return the plan, or return the existing one of the same id or idempotency key."""
     body_digest = _digest_body(plan.request)
     async with store.begin() as tx:
+        # Look this up before the limits: a repeated request gets its plan even at the limit.
         existing = await _find_by_idempotency_key(tx, submission, body_digest)
         existing = existing or await tx.get_plan(plan.id)
         if existing:
             return existing
+
+        # Both calls take a lock that lasts until the insert is committed. So of two simultaneous
+        # requests, the second counts the first one's plan, and supersedes it.
         await _check_plan_limits(tx, plan, limits)
         await _supersede_older_plans(tx, plan, limits.retention)
         await tx.insert_plan(
@@ -139,6 +155,7 @@ async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: 
     existing = await tx.find_plan_by_key(submission.workspace_id, submission.deployment_id, key)
     if existing is None:
         return None
+
     plan, existing_digest = existing
     if existing_digest != body_digest:
         raise InvalidRequest(
@@ -167,11 +184,14 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
     key = make_supersede_key(plan.deployment_id, plan.request)
     if key is None:
         return
+
     older_plans = await tx.list_plans_to_supersede(key)
     if plan.request.retry_of:
-        if not older_plans or older_plans[-1].id != plan.request.retry_of:
+        newest_id = older_plans[-1].id if older_plans else None
+        if plan.request.retry_of != newest_id:
             raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
         return  # keep the original plan, so that it can be retried again if this retry fails
+
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:
             await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))

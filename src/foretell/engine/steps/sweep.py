@@ -1,4 +1,8 @@
-"""Clean up regularly: overdue plans, lost jobs, expired rows, and leftovers of agents."""
+"""Clean up periodically: overdue plans, lost jobs, expired rows, and leftovers of agents.
+
+An *invocation*, one agent planning one target, can create objects on other systems, such as a
+temporary Argo CD Application. *Leftovers* are those that it failed to delete, as after a crash.
+"""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -29,16 +33,17 @@ async def sweep(
         await _stop_overdue_plans(tx, now)
         await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
+
     async with store.begin() as tx:
         running_ids = await tx.list_unsettled_invocation_ids()
         specs = await tx.list_agent_specs()
-    return await sweep_agents(agents, secrets, specs, running_ids, plan_ttl)
+    return await sweep_agents(agents, secrets, specs, running_ids=running_ids, plan_ttl=plan_ttl)
 
 
 async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
     """Fail overdue plans that have no targets yet.
 
-    If an overdue plan has targets, requeue its unsettled invocations, which then time out.
+    If an overdue plan has targets, requeue its unfinished invocations, which then time out.
     """
     for plan in await tx.list_overdue_plans(now):
         if plan.fanned_out_at is None:
@@ -58,7 +63,8 @@ async def sweep_agents(
 
     An agent that fails doesn't stop the others. Its error is listed in the result's `stuck`.
     """
-    removed_count, failures = 0, []
+    removed_count = 0
+    failures = []
     for spec in specs:
         agent = agents.find(spec.type)
         if agent is None:
