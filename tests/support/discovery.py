@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from foretell.discovery.revisions import RevisionInventories
+from foretell.discovery.inventory_pair import RevisionInventories
 
 Discover = Callable[..., RevisionInventories]
 

@@ -16,14 +16,9 @@ from foretell.approvals.schedule import (
     format_stack_name,
     name_stacks,
 )
-from foretell.discovery.revisions import (
-    RepositoryOrigin,
-    RepositoryRevision,
-    RevisionInventories,
-    load_revision,
-    rank_environment,
-    read_inventories,
-)
+from foretell.discovery.inventory_pair import RevisionInventories, rank_environment
+from foretell.discovery.repository import RepositoryOrigin
+from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.outcomes.rules import PolicyGate

@@ -5,10 +5,8 @@ from pathlib import Path
 
 import typer
 
-from foretell.discovery.revisions import (
-    DiscoveredRepository,
-    discover_repository,
-)
+from foretell.discovery.repository import DiscoveredRepository, discover_repository
+from foretell.discovery.target import BASE
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, add_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
@@ -65,4 +63,4 @@ def add_discovered_items(loaded: LoadedInventory, file: Path) -> LoadedInventory
     if loaded.lists_deployments:
         return loaded
     repository = asyncio.run(discover_work_tree(root, loaded.discovery))
-    return add_items(loaded, repository.describe(revision=0))
+    return add_items(loaded, repository.describe(BASE))

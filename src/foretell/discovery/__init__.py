@@ -1,7 +1,17 @@
-"""Find what a repository deploys.
+"""Find what a repository deploys, so that people can plan it without writing an inventory.
 
-Discovery lets people plan a repository without writing an inventory. It only reads files, and
-renders nothing. `layout.py` sorts the files, `roots.py` finds those that nothing else includes,
-`targets.py` names them, and `inventory.py` describes them as an inventory. Start reading at
-`revisions.py`, which does that for both sides of a change. `terraform/` finds the stacks.
+Discovery only reads files, and renders nothing. It produces *targets* (`target.py`): paths to plan,
+each in one environment. Start reading at `repository.py`, which runs these steps:
+
+1. `layout.py` classifies the files, `graph.py` links them, and `roots.py` finds the paths that
+   nothing else includes. `terraform/` finds the stacks.
+2. `guessed.py` chooses among the roots, and `declared.py` adds the paths in `discovery.apps`. Both
+   build their targets with `targets.py`.
+3. `target_names.py` names the targets, and `inventory.py` converts them to an inventory.
+
+The other entry points:
+
+- `revisions.py` loads the inventories of a base and a head, and runs discovery if they need it.
+- `standalone.py` and `unplanned.py` find further ways to render a file that no target shows.
+- `starter.py` writes the file for `foretell init`.
 """

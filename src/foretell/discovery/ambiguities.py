@@ -7,18 +7,22 @@ from foretell.discovery.suggestions import Suggestion
 
 @dataclass(frozen=True, slots=True)
 class Ambiguity:
-    """A guess, which matters to a commit that changes one of `paths`.
+    """An uncertain guess, such as whether `values-eu.yaml` is an environment.
 
-    `suggestion` would resolve it. If it's about a `source`, so does any line for that path.
+    Attributes:
+        paths: A report shows the ambiguity only if one of these has changed. The first is the
+            subject of the guess.
+        suggestion: The settings that would resolve it.
+        source: The chart, overlay or manifest whose entry in `discovery.apps` resolves it, if any.
     """
 
     text: str
     paths: tuple[str, ...]
-    suggestion: Suggestion = field(default_factory=dict)
+    suggestion: Suggestion = field(default_factory=Suggestion)
     source: str | None = None
 
 
-def ask_if_deployed(path: str, reason: str) -> Ambiguity:
+def guess_not_deployed(path: str, reason: str) -> Ambiguity:
     """Return the ambiguity for something that looks deployable, but isn't planned."""
     return Ambiguity(
         f"Do you deploy {path}? The guess is no, because {reason}.", (path,), source=path

@@ -1,24 +1,36 @@
-"""Describe targets as the lines of `discovery.apps`, for people to correct."""
+"""Write discovery's guesses as entries of `discovery.apps`, for people to confirm (ADR 54).
+
+The targets of a chart with `values-staging.yaml` and `values-prod.yaml` become:
+
+    charts/web:
+      environments: [prod, staging]
+      releaseName: web
+      valuesFiles: ["values-{{ environment.name }}.yaml"]
+
+If CI installs the chart, the entry follows those helm commands instead. They are only proposed, and
+never planned, because reading a command without a shell is too uncertain.
+"""
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import cast
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.suggestions import select_inline_values
+from foretell.discovery.suggestions import AppEntry, EntryOptions, EnvironmentWithOptions
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
 from foretell.kubernetes.releases.ci_commands import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.model.secret_reference import find_secret_references
 from foretell.text.nested import map_strings
 from foretell.text.wording import join_names
 
 _TEST_FILE = re.compile(r"(?:^|/)(?:ci|tests|e2e|examples?)/")
-_ENVIRONMENT = "{{ environment.name }}"
+_ENVIRONMENT_TEMPLATE = "{{ environment.name }}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,113 +39,149 @@ class PathProposal:
 
     Attributes:
         path: Relative to the repository, or "" for its root.
-        entry: The YAML value: a list of environments, or a map with `environments` and options.
     """
 
     path: str
-    entry: list[Any] | dict[str, Any]
+    entry: AppEntry
 
 
-class LineProposer:
-    """Proposes a line for the path of each target, before the targets get their final names.
+@dataclass(frozen=True, slots=True)
+class EntryProposals:
+    """The proposed entries of a repository, by path.
 
-    If CI installs a chart, its line starts from those commands. `build` returns the targets that
-    another path would have.
+    Attributes:
+        from_workflows: The charts whose entries come from the helm commands of CI.
+        ambiguities: One for each chart to which CI passes a values file that no target has.
     """
 
-    def __init__(
-        self,
-        files: RepositoryFiles,
-        targets: Sequence[DiscoveredTarget],
-        build: Callable[[str], Iterable[DiscoveredTarget]],
-    ) -> None:
-        self._files, self._build = files, build
-        self.ambiguities: list[Ambiguity] = []
-        self.from_workflows: set[str] = set()
-        by_path = defaultdict(list)
-        for target in targets:
-            by_path[target.path].append(replace(target, values={}))  # reports show no value
-        charts = sorted({target.path for target in targets if target.is_chart})
-        for path, commands in find_helm_commands(files, charts).items():
-            if not by_path[path][0].is_declared:
-                by_path[path] = self._add_commands(by_path[path], commands)
-        self.lines = {path: describe_path(own) for path, own in by_path.items()}
+    entries: Mapping[str, AppEntry]
+    from_workflows: Set[str]
+    ambiguities: Sequence[Ambiguity]
 
-    def propose(self, path: str) -> Any:
-        """Return the value of any path's line."""
-        return self.lines[path] if path in self.lines else describe_path(list(self._build(path)))
 
-    def _add_commands(
-        self, guesses: list[DiscoveredTarget], commands: Sequence[HelmCommand]
-    ) -> list[DiscoveredTarget]:
-        """Return what the commands deploy, and the guesses for the other values files."""
-        chart, guessed_files = guesses[-1], {file for guess in guesses for file in guess.files}
-        releases: dict[tuple[str, str], DiscoveredTarget] = {}
-        for command in commands:
-            for release in list_releases_of(command, chart, self._files):
-                # Without values, it's probably a test of the chart, unless the chart has no others.
-                if release.files or (any(command.list_set_keys()) and not guessed_files):
-                    first = releases.get((release.environment, ""), release)
-                    if first.release_name != release.release_name:
-                        release = replace(release, resource=release.release_name)
-                    releases[release.environment, release.resource] = release
+def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget]) -> EntryProposals:
+    """Return an entry for each path of the targets, which still have the names from their paths."""
+    targets_by_path = defaultdict(list)
+    for target in targets:
+        # A report must not show the inventory's inline values.
+        targets_by_path[target.path].append(replace(target, values={}))
+
+    from_workflows = set()
+    ambiguities = []
+    charts = sorted({target.path for target in targets if target.is_chart})
+    for chart, commands in find_helm_commands(files, charts).items():
+        guesses = targets_by_path[chart]
+        if guesses[0].is_declared:
+            continue
+        releases = _list_ci_releases(commands, guesses, files)
         if not releases:
-            return guesses
-        self.from_workflows.add(chart.path)
-        passed_files = {file for release in releases.values() for file in release.files}
-        if missed := sorted(x for x in passed_files - guessed_files if not _TEST_FILE.search(x)):
-            text = (
-                f"Do you deploy {chart.path or 'the chart'} with {join_names(missed)}? Your CI "
-                "seems to, but this plan doesn't have those values."
-            )
-            paths = (chart.path or "templates", *missed)
-            self.ambiguities.append(Ambiguity(text, paths, source=chart.path))
-        others = (guess for guess in guesses if not passed_files.issuperset(guess.files))
-        return [*others, *releases.values()]
+            continue
+
+        ci_files = _collect_values_files(releases)
+        uncovered = [guess for guess in guesses if not ci_files.issuperset(guess.files)]
+        targets_by_path[chart] = [*uncovered, *releases]
+        from_workflows.add(chart)
+
+        unplanned = ci_files - _collect_values_files(guesses)
+        missed = sorted(file for file in unplanned if not _TEST_FILE.search(file))
+        if missed:
+            ambiguities.append(_describe_missed_values(chart, missed))
+
+    entries = {path: make_entry(group) for path, group in targets_by_path.items()}
+    return EntryProposals(entries, from_workflows, ambiguities)
 
 
-def describe_path(targets: Sequence[DiscoveredTarget]) -> Any:
-    """Return the value of a path's line, given its targets with the names that the path has.
+def _list_ci_releases(
+    commands: Sequence[HelmCommand], guesses: Sequence[DiscoveredTarget], files: RepositoryFiles
+) -> list[DiscoveredTarget]:
+    """Return the distinct releases that CI installs from one chart. A later command wins."""
+    has_values_files = any(guess.files for guess in guesses)
+    releases: dict[tuple[str, str], DiscoveredTarget] = {}  # by environment and resource
+    for command in commands:
+        # A command without values files is probably a test, unless `--set` is all the chart gets.
+        is_configured_by_set = not has_values_files and any(command.list_set_keys())
+        for release in list_releases_of(command, guesses[-1], files):
+            if not (release.files or is_configured_by_set):
+                continue
 
-    An option that all environments share is written once, if possible as a template.
-    """
-    by_label = {_label(target): target for target in sorted(targets, key=lambda x: x.revision)}
-    options = {label: _list_options(target) for label, target in by_label.items()}
-    shared = {}
-    for key, first in next(iter(options.values()), {}).items():
-        values = [own.get(key) for own in options.values()]
-        templates = list(map(_make_template, values, by_label.values()))
-        if values.count(first) == len(values):
-            shared[key] = first
-        elif templates.count(templates[0]) == len(templates):
-            shared[key] = templates[0]
+            # Only an environment's first release has no resource: `prod`, and then `prod/worker`.
+            first = releases.get((release.environment, ""), release)
+            if first.release_name != release.release_name:
+                release = replace(release, resource=release.release_name)
+            releases[release.environment, release.resource] = release
+    return list(releases.values())
 
-    environments: list[Any] = []
-    for label in sorted(options):
-        own = {key: value for key, value in options[label].items() if key not in shared}
-        environments.append({"name": label, **own} if own else label)
+
+def _collect_values_files(targets: Iterable[DiscoveredTarget]) -> set[str]:
+    return {file for target in targets for file in target.files}
+
+
+def _describe_missed_values(chart: str, missed: Sequence[str]) -> Ambiguity:
+    text = (
+        f"Do you deploy {chart or 'the chart'} with {join_names(missed)}? Your CI "
+        "seems to, but this plan doesn't have those values."
+    )
+    # For a chart at the root, "" would match every change in the repository.
+    return Ambiguity(text, paths=(chart or "templates", *missed), source=chart)
+
+
+def make_entry(targets: Sequence[DiscoveredTarget]) -> AppEntry:
+    """Return the entry for the targets of one path. Where the revisions differ, the head wins."""
+    targets_by_name = {}
+    for target in sorted(targets, key=lambda target: target.revision):
+        environment = target.environment or UNNAMED_ENVIRONMENT
+        name = f"{environment}/{target.resource}" if target.resource else environment
+        targets_by_name[name] = target
+    shared = _find_shared_options(list(targets_by_name.values()))
+
+    environments: list[str | EnvironmentWithOptions] = []
+    for name, target in sorted(targets_by_name.items()):
+        options = {key: value for key, value in _read_options(target).items() if key not in shared}
+        environments.append({"name": name, **cast(EntryOptions, options)} if options else name)
     return {"environments": environments, **shared} if shared else environments
 
 
-def _label(target: DiscoveredTarget) -> str:
-    environment = target.environment or UNNAMED_ENVIRONMENT
-    return f"{environment}/{target.resource}" if target.resource else environment
+def _find_shared_options(targets: Sequence[DiscoveredTarget]) -> EntryOptions:
+    """Return the options that are equal for all targets, literally or as a template."""
+    if not targets:
+        return {}
+
+    all_options = [_read_options(target) for target in targets]
+    shared = {}
+    for key in all_options[0]:
+        values = [options.get(key) for options in all_options]
+        templates = list(map(_make_template, values, targets))
+        if all(value == values[0] for value in values):
+            shared[key] = values[0]
+        elif all(template == templates[0] for template in templates):
+            shared[key] = templates[0]
+    return cast(EntryOptions, shared)
 
 
-def _list_options(target: DiscoveredTarget) -> dict[str, Any]:
-    options: dict[str, Any] = {}
+def _read_options(target: DiscoveredTarget) -> EntryOptions:
+    options: EntryOptions = {}
     if target.namespace != "default":
         options["namespace"] = target.namespace
     if target.is_chart:
         options["releaseName"] = target.release_name
         options["valuesFiles"] = [format_listed_path(target.path, file) for file in target.files]
     if target.values:
-        options["values"] = select_inline_values(target.values)
+        options["values"] = _omit_secret_references(target.values)
     return options
 
 
-def _make_template(value: Any, target: DiscoveredTarget) -> Any:
+def _omit_secret_references(values: Mapping[str, object]) -> dict[str, object]:
+    """Empty each map, such as `{env: prod}`, that an inventory would read as a secret reference."""
+    kept = {
+        key: _omit_secret_references(value) if isinstance(value, Mapping) else value
+        for key, value in values.items()
+    }
+    return {} if any(find_secret_references(kept)) else kept
+
+
+def _make_template(value: object, target: DiscoveredTarget) -> object:
+    """Replace the environment's name where it's a whole word: in `web-prod`, but not `product`."""
     if not target.environment:
         return value
     word = re.compile(rf"(?<![A-Za-z0-9]){re.escape(target.environment)}(?![A-Za-z0-9])")
-    return map_strings(value, lambda text: word.sub(_ENVIRONMENT, text))
+    return map_strings(value, lambda text: word.sub(_ENVIRONMENT_TEMPLATE, text))

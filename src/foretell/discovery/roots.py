@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from foretell.discovery.ambiguities import Ambiguity, ask_if_deployed
+from foretell.discovery.ambiguities import Ambiguity, guess_not_deployed
 from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.overlays import (
@@ -140,14 +140,16 @@ def _select_deployers(
             deployers.claim(path, reach)
         elif not reach.paths.isdisjoint(clusters) or _only_installs_app_of_apps(graph, path):
             # Claim nothing, because the cluster or chart that it installs is the better root.
-            deployers.ambiguities.append(ask_if_deployed(path, "it seems to bootstrap a cluster"))
+            deployers.ambiguities.append(
+                guess_not_deployed(path, "it seems to bootstrap a cluster")
+            )
         elif not is_helmfile and is_within(path, deployers.flux_directories):
             deployers.claim(path, reach)  # `apps/draft/sync.yaml`, which no cluster lists
-            deployers.ambiguities.append(ask_if_deployed(path, "no Flux object refers to it"))
+            deployers.ambiguities.append(guess_not_deployed(path, "no Flux object refers to it"))
         elif _is_chart_without_values(graph, path):
             deployers.claim(path, reach)
             deployers.ambiguities.append(
-                ask_if_deployed(path, "its values aren't in the repository")
+                guess_not_deployed(path, "its values aren't in the repository")
             )
         else:
             deployers.add_root(graph, path, reach)
@@ -220,9 +222,9 @@ def _select_leaves(
             roots.append(path)
         elif is_within(path, managed):
             reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
-            ambiguities.append(ask_if_deployed(path, reason))
+            ambiguities.append(guess_not_deployed(path, reason))
         elif path in overlays and is_unused_base(layout, path, overlays):
-            ambiguities.append(ask_if_deployed(path, "it looks like an unused base"))
+            ambiguities.append(guess_not_deployed(path, "it looks like an unused base"))
         else:
             roots.append(path)
     return roots, ambiguities

@@ -12,7 +12,7 @@ from foretell.discovery.graph import SourceGraph
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
-from foretell.discovery.proposals import describe_path
+from foretell.discovery.proposals import make_entry
 from foretell.discovery.references import simplify
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -143,21 +143,6 @@ def collect_sources(
     return StandaloneSources(inventories, _list_assumptions(chosen), are_too_many=are_too_many)
 
 
-def find_declared_files(
-    files: RepositoryFiles, url: str, settings: DiscoveryModel, paths: Iterable[str]
-) -> dict[str, bool]:
-    """Map each file whose sources all have a line in `discovery.apps` to whether it's deployed."""
-    graph, _ = build_graph(files, url, settings)
-    apps, declared = AppList(settings.apps, graph.layout), {}
-    for path in paths:
-        sources = graph.find_outermost_readers(path) or {path}
-        if all(map(apps.is_listed, sources)):
-            declared[path] = any(map(apps.is_deployed, sources))
-        elif apps.is_undeployed(path) and sources <= graph.layout.charts.keys():
-            declared[path] = False  # values that no environment of the chart has
-    return declared
-
-
 def _is_stray(graph: SourceGraph, file: str) -> bool:
     """Return whether a manifest is deleted that nothing has read, and that has deployed nothing."""
     layout = graph.layout
@@ -174,7 +159,7 @@ def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumpti
         path = source.guess.path
         suggestion = source.suggestion
         if source.can_be_listed and not suggestion:
-            line = describe_path([other.guess for other in sources if other.guess.path == path])
+            line = make_entry([other.guess for other in sources if other.guess.path == path])
             suggestion = make_suggestion(**declare_path(path, line))
 
         is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
@@ -238,7 +223,7 @@ def _list_with_values_file(
                 f"{target.path or 'the chart'} was rendered with {file} as its values, because "
                 "nothing else is known to use that file"
             )
-            line = describe_path([*(other for other in targets if other.files), source.guess])
+            line = make_entry([*(other for other in targets if other.files), source.guess])
             suggestion = make_suggestion(**declare_path(target.path, line))
             yield replace(source, assumption=assumption, suggestion=suggestion)
 

@@ -1,10 +1,7 @@
-"""Write the inventory that `foretell init` creates: only what a person should confirm."""
+"""Write the inventory that `foretell init` creates, with the guesses to confirm."""
 
-from itertools import islice
-from typing import Any
-
-from foretell.discovery.revisions import DiscoveredRepository
-from foretell.discovery.suggestions import declare_path, format_suggestion
+from foretell.discovery.repository import DiscoveredRepository
+from foretell.discovery.suggestions import Suggestion, declare_path, format_flow, format_suggestion
 from foretell.discovery.target import Tool
 
 _HEADER = """\
@@ -25,43 +22,49 @@ _MAX_GUESSES = 30
 
 def format_starter_inventory(repository: DiscoveredRepository, schema_file: str) -> str:
     """Return the text of `foretell.yaml`. Guesses are comments, so they remain unconfirmed."""
-    lines = []
+    settings = []
     if branch := repository.settings.branch:
-        lines += format_suggestion({"branch": branch})
-    if urls := repository.found.aliases.assumed:
-        comment, setting = format_suggestion({"repoAliases": urls})
-        lines += [comment, f"# {setting}"]
-    lines += _format_apps(repository)
-    lines = [
-        f"# yaml-language-server: $schema=./{schema_file}",
-        _HEADER,
-        *(f"  {x}" for x in lines),
-    ]
+        settings += format_suggestion({"branch": branch})
+    if repository.assumed_aliases:
+        comment, setting = format_suggestion({"repoAliases": list(repository.assumed_aliases)})
+        settings += [comment, f"# {setting}"]
+    settings += _format_apps(repository)
+
+    lines = [f"# yaml-language-server: $schema=./{schema_file}", _HEADER]
+    lines += (f"  {line}" for line in settings)
     if stack_lines := repository.format_stack_list():
         lines += [_STACKS_HEADER, *(f"    {line}" for line in stack_lines)]
     return "\n".join(lines) + "\n"
 
 
 def _format_apps(repository: DiscoveredRepository) -> list[str]:
-    """Return the lines that CI runs, and as comments the guesses, the uncertain ones first."""
-    found = repository.found
-    guesses: dict[str, Any] = {}
-    for ambiguity in found.ambiguities:
+    """Return the lines of `apps:`. Only the entries from CI's helm commands are uncommented."""
+    # The list is truncated, so the least certain paths come first: the ambiguous ones, and then
+    # those that no Flux or Argo CD object deploys.
+    guesses: dict[str, Suggestion] = {}
+    proposals = repository.proposals
+    for ambiguity in repository.app_ambiguities:
         guesses[ambiguity.source or ""] = ambiguity.suggestion
     for target in sorted(repository.targets, key=lambda target: not target.lacks_deployer):
         if target.tool is not Tool.TERRAFORM:
-            guesses[target.path] = declare_path(target.path, found.proposals[target.path])
+            guesses[target.path] = declare_path(target.path, proposals.entries[target.path])
     if not guesses:
         return []
 
     lines = format_suggestion({"apps": {"paths": {}}})
-    for path in sorted(found.from_workflows & guesses.keys()):
-        lines += [
-            "    # From the helm commands of your CI:",
-            format_suggestion(guesses.pop(path))[-1],
-        ]
-    for suggestion in islice(guesses.values(), _MAX_GUESSES):
-        lines.append(f"    # {format_suggestion(suggestion)[-1].lstrip()}")
-    if len(guesses) > _MAX_GUESSES:
+    for path in sorted(guesses.keys() & proposals.from_workflows):
+        lines.append("    # From the helm commands of your CI:")
+        lines.append(f"    {_format_entry(guesses[path])}")
+
+    unconfirmed = [path for path in guesses if path not in proposals.from_workflows]
+    for path in unconfirmed[:_MAX_GUESSES]:
+        lines.append(f"    # {_format_entry(guesses[path])}")
+    if len(unconfirmed) > _MAX_GUESSES:
         lines.append("    # A report offers the line for any other path that is ambiguous.")
     return lines
+
+
+def _format_entry(suggestion: Suggestion) -> str:
+    """Return the only entry of a suggestion, as in `charts/web: [staging, prod]`."""
+    [(path, entry)] = suggestion["apps"]["paths"].items()
+    return f"{format_flow(path)}: {format_flow(entry)}"

@@ -1,21 +1,68 @@
-"""Write `discovery` settings as YAML, for people to paste and correct.
+"""Build, merge and format suggestions: `discovery` settings for people to paste and correct.
 
-A report and `foretell init` both use this, so they offer the same lines.
+Reports and `foretell init` show them. The types mirror the YAML of `foretell.yaml`, whose schema is
+`DiscoveryModel`. An *entry* is the value for one path in `discovery.apps.paths`.
 """
 
 import json
 import re
 import sys
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypedDict, cast
 
 from foretell.model.context import merge_config
-from foretell.model.secret_reference import find_secret_references
 from foretell.text.yaml import dump
 
-Suggestion = Mapping[str, Any]
-"""Some keys of `discovery`, with their values."""
 
+class EntryOptions(TypedDict, total=False):
+    """Options for rendering a path, in all of its environments or in one."""
+
+    namespace: str
+    releaseName: str
+    valuesFiles: list[str]
+    values: Mapping[str, object]
+
+
+class EnvironmentWithOptions(EntryOptions):
+    """For example, `{name: prod, namespace: shop}`."""
+
+    name: str
+
+
+class EntryWithOptions(EntryOptions):
+    """For example, `{environments: [staging, prod], namespace: shop}`."""
+
+    environments: list[str | EnvironmentWithOptions]
+
+
+AppEntry = list[str | EnvironmentWithOptions] | EntryWithOptions
+"""The environments of a path. `[]` means that it isn't deployed."""
+
+
+class _Apps(TypedDict):
+    paths: dict[str, AppEntry]
+
+
+class _Stacks(TypedDict, total=False):
+    enabled: bool
+    paths: Mapping[str, object]
+
+
+class Suggestion(TypedDict, total=False):
+    """A part of the `discovery` settings."""
+
+    apps: _Apps
+    stacks: _Stacks
+    include: list[str]
+    branch: str
+    repoAliases: list[str]
+    allowedSources: list[str]
+    clusters: list[Mapping[str, object]]
+    plugins: Mapping[str, object]
+    overrides: Mapping[str, object]
+
+
+_INDENT = "  "
 _PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
 _COMMENTS = {
     "apps": "Where is each path deployed? Correct the guesses. `[]` means that it isn't.",
@@ -28,102 +75,99 @@ _COMMENTS = {
     "plugins": "`{}` renders the files as Argo CD would without the plug-in.",
     "overrides": "Replace the values with what `kubectl api-versions` and `kubectl version` show.",
 }
+"""The comment above each key of a `Suggestion`. Only these keys are written, in this order."""
 _BLOCK_LEVELS = {"apps": 2, "stacks": 2, "overrides": 1, "plugins": 1}
-"""How many levels below a key get a line for each entry."""
+"""How many levels of maps are always in block style. With 2, each path gets its own line."""
 
 
-def declare_path(path: str, entry: Any) -> Suggestion:
-    """Return the suggestion that has one line of `discovery.apps`."""
+def declare_path(path: str, entry: AppEntry) -> Suggestion:
+    """Return the suggestion to add one entry to `discovery.apps`."""
     return {"apps": {"paths": {path or ".": entry}}}
 
 
-def select_inline_values(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the values that a line can have. `{env: …}` would refer to a secret there."""
-    selected = {
-        key: select_inline_values(value) if isinstance(value, Mapping) else value
-        for key, value in values.items()
-    }
-    return {} if any(find_secret_references(selected)) else selected
-
-
-def merge_suggestions(suggestions: Iterable[Suggestion]) -> dict[str, Any]:
-    """Return all settings of the suggestions. Of two lines for a path, the longer one counts."""
-    merged: dict[str, Any] = {}
+def merge_suggestions(suggestions: Iterable[Suggestion]) -> Suggestion:
+    """Combine the lists and maps of suggestions. Of two entries for a path, the longer one wins."""
+    merged: dict[str, Any] = {}  # a TypedDict can't be indexed with a variable
     for suggestion in suggestions:
         for key, value in suggestion.items():
             if key == "apps":
-                paths = merged.setdefault(key, {"paths": {}})["paths"]
-                for path, entry in value["paths"].items():
-                    paths[path] = max(paths.get(path, []), entry, key=lambda item: len(str(item)))
+                entries = merged.setdefault(key, {"paths": {}})["paths"]
+                for path, entry in suggestion["apps"]["paths"].items():
+                    candidates = entries.get(path, []), entry
+                    entries[path] = max(candidates, key=lambda candidate: len(str(candidate)))
             elif isinstance(value, list):
                 known = merged.setdefault(key, [])
-                known += [item for item in value if item not in known]
+                known += [element for element in value if element not in known]
             elif isinstance(value, Mapping):
                 merged[key] = merge_config(merged.get(key, {}), value)
             else:
                 merged[key] = value
-    return merged
+    return cast(Suggestion, merged)
 
 
 def format_suggestion(suggestion: Suggestion, max_width: int = sys.maxsize) -> list[str]:
     """Return the lines below `discovery:`, without their indentation.
 
     Lists and maps are written in flow style, unless their line would exceed `max_width`.
+
+    >>> comment, *lines = format_suggestion(declare_path("charts/web", ["staging", "prod"]))
+    >>> lines
+    ['apps:', '  paths:', '    charts/web: [staging, prod]']
     """
     lines = []
     for key, comment in _COMMENTS.items():
         if key in suggestion:
             lines.append(f"# {comment}")
-            lines += _format_entry(key, suggestion[key], _BLOCK_LEVELS.get(key, 0), max_width)
+            lines += _format_pair(key, suggestion.get(key), max_width, _BLOCK_LEVELS.get(key, 0))
     return lines
 
 
-def _format_entry(key: str, value: Any, levels: int, width: int) -> list[str]:
+def _format_pair(key: str, value: object, width: int, block_levels: int = 0) -> list[str]:
     name = format_flow(key)
-    if levels and isinstance(value, Mapping):
+    inner_width = width - len(_INDENT)
+    if block_levels and isinstance(value, Mapping):
         lines = []
         for child in sorted(value):
-            lines += _format_entry(child, value[child], levels - 1, width - 2)
+            lines += _format_pair(child, value[child], inner_width, block_levels - 1)
         return [f"{name}:", *_indent(lines)]
 
     line = f"{name}: {format_flow(value)}"
-    if len(line) <= width or not _has_block_style(value):
-        return [line]
-    return [f"{name}:", *_indent(_format_block(value, width - 2))]
+    if len(line) > width and (block := _format_block(value, inner_width)):
+        return [f"{name}:", *_indent(block)]
+    return [line]
 
 
-def _format_block(value: dict[str, Any] | list[Any], width: int) -> list[str]:
-    """Return a line for each entry. The entries keep the flow style if it fits."""
+def _format_block(value: object, width: int) -> list[str]:
+    """Return a map or list in block style. Scalars, `{}` and `[]` have none, and give no lines."""
     lines = []
     if isinstance(value, dict):
         for key, child in value.items():
-            lines += _format_entry(key, child, 0, width)
-        return lines
-
-    for element in value:
-        own_lines = [format_flow(element)]
-        if len(own_lines[0]) > width - 2 and _has_block_style(element):
-            own_lines = _format_block(element, width - 2)
-        lines += [f"- {own_lines[0]}", *_indent(own_lines[1:])]
+            lines += _format_pair(key, child, width)
+    elif isinstance(value, list):
+        inner_width = width - len("- ")
+        for element in value:
+            flow = format_flow(element)
+            block = _format_block(element, inner_width) if len(flow) > inner_width else []
+            first, *rest = block or [flow]
+            lines += [f"- {first}", *_indent(rest)]
     return lines
 
 
-def _has_block_style(value: Any) -> bool:
-    return isinstance(value, dict | list) and bool(value)
-
-
 def _indent(lines: Iterable[str]) -> list[str]:
-    return [f"  {line}" for line in lines]
+    return [_INDENT + line for line in lines]
 
 
-def format_flow(value: Any) -> str:
-    """Return YAML on one line."""
+def format_flow(value: object) -> str:
+    """Return YAML on one line, quoting the strings that YAML could misread.
+
+    >>> print(format_flow({"environments": ["prod", "true", "{{ name }}"]}))
+    {environments: [prod, "true", "{{ name }}"]}
+    """
     if isinstance(value, dict):
-        items = (f"{format_flow(key)}: {format_flow(item)}" for key, item in value.items())
-        return f"{{{', '.join(items)}}}"
+        pairs = (f"{format_flow(key)}: {format_flow(child)}" for key, child in value.items())
+        return f"{{{', '.join(pairs)}}}"
     if isinstance(value, list):
         return f"[{', '.join(map(format_flow, value))}]"
-    is_plain = isinstance(value, str) and _PLAIN_TEXT.fullmatch(value)
-    if is_plain and dump(value).strip() == value:
+    if isinstance(value, str) and _PLAIN_TEXT.fullmatch(value) and dump(value).strip() == value:
         return str(value)
     return json.dumps(value, ensure_ascii=not str(value).isprintable())

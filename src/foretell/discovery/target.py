@@ -1,4 +1,4 @@
-"""What discovery finds: one path, in one environment and one revision."""
+"""The result of discovery: one path to plan, in one environment and one revision."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -8,12 +8,19 @@ from typing import Any
 from foretell.discovery.terraform.variants import StackVariant
 from foretell.model.names import TargetNames
 
+# Indices into `RepositoryFiles.revisions`. A single checkout, as in `foretell init`, is the base.
+BASE = 0
+HEAD = 1
+
 
 class Tool(StrEnum):
-    """How a target is rendered. It's also the name of the job agent."""
+    """How a target is rendered. The value is also the name of its job agent in the inventory.
+
+    The order matters: if targets of two tools have the same name, the earlier tool keeps it.
+    """
 
     HELM = "helm"
-    APP_OF_APPS = "app-of-apps"
+    APP_OF_APPS = "app-of-apps"  # a chart that renders Flux or Argo CD objects
     KUSTOMIZE = "kustomize"
     MANIFESTS = "manifests"
     HELMFILE = "helmfile"
@@ -23,14 +30,28 @@ class Tool(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DiscoveredTarget:
-    """A chart, directory or file to plan in one environment, in the revision at index `revision`.
+    """A chart, directory or file to plan in one environment and one revision.
 
-    `files` are its values or variables files, and `exclude` has globs relative to `path`.
-    `cluster_secrets` are the paths of other targets that register clusters with its Argo CD.
-    With `lacks_deployer`, Flux or Argo CD deploys the repository, but no object names this path.
+    `web/overlays/prod/eu` is the deployment `web`, in the environment `prod`, on the resource
+    (cluster) `eu`. A name that the path lacks is "" until `assign_unique_names` fills it in.
 
-    `list_line` is a stack's line for `discovery.stacks`. If the base revision doesn't count a
-    stack's directory as one of its environment, the stack `is_newcomer`.
+    Attributes:
+        revision: `BASE` or `HEAD`. A path that exists in both has a target for each.
+        path: Relative to the repository, whose root is "".
+        files: Helm values files or Terraform variables files, relative to the repository.
+        exclude: Globs to leave out of a directory of manifests, relative to `path`.
+        variant: The workspace, variables and backend of a Terraform stack.
+        cluster_secrets: Paths in other targets that register clusters with its Argo CD.
+        lacks_deployer: Flux or Argo CD deploys the repository, but no object refers to this path.
+        list_line: The YAML that would list the stack in `discovery.stacks.paths`, for messages.
+        is_newcomer: Only the head puts the stack's directory into its environment, so it must not
+            get that environment's credentials.
+        values: Inline Helm values.
+        is_declared: It comes from an entry of `discovery.apps`, and so isn't a guess.
+        has_declared_name: That entry sets `name`.
+        is_beside_values_files: It renders the defaults of a chart whose values files have their
+            own targets.
+        report_names: The application and destination to show, if they replace `names` in reports.
     """
 
     revision: int
@@ -51,23 +72,20 @@ class DiscoveredTarget:
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
     is_declared: bool = False
-    """Whether it comes from a line of `discovery.apps`."""
     has_declared_name: bool = False
     is_beside_values_files: bool = False
-    """Whether it renders the defaults of a chart whose values files have their own targets."""
     report_names: TargetNames | None = None
 
     @property
     def is_chart(self) -> bool:
-        """Whether its path is a Helm chart."""
         return self.tool in (Tool.HELM, Tool.APP_OF_APPS)
 
     @property
     def identifier(self) -> str:
-        """The identifier of its resource."""
+        """The identifier of its resource in the inventory, such as `web/prod/eu`."""
         return "/".join(self.names)
 
     @property
     def names(self) -> tuple[str, str, str]:
-        """What identifies the target in both revisions."""
+        """The key that pairs a target of the base with its counterpart in the head."""
         return self.deployment, self.environment, self.resource

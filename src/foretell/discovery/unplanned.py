@@ -19,7 +19,7 @@ from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_included_overlay
-from foretell.discovery.proposals import describe_path
+from foretell.discovery.proposals import make_entry
 from foretell.discovery.standalone import StandaloneSource, StandaloneSources, collect_sources
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
@@ -140,9 +140,7 @@ class _SourceFinder:
         guesses = list(build_targets_at(self._graph, path, self._settings))
         by_revision = {guess.revision: guess for guess in guesses}
         is_chart = guesses[0].is_chart
-        suggestion = make_suggestion(
-            **declare_path(path, describe_path(guesses) if is_chart else [])
-        )
+        suggestion = make_suggestion(**declare_path(path, make_entry(guesses) if is_chart else []))
 
         values_files = self._list_values_files(path) if is_chart else []
         for files in [(), *((name,) for name in values_files)]:

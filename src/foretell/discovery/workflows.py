@@ -1,11 +1,19 @@
-"""Propose a chart's entry in `discovery.apps` from the `helm` commands of CI workflows."""
+"""Work out which releases the `helm` commands of CI workflows install.
+
+A `HelmCommand` has `*` in place of each variable. Matching that against the repository's files
+reveals the environments:
+
+    helm upgrade web ./chart -f common.yaml -f values-$STAGE.yaml
+
+    staging    common.yaml, values-staging.yaml
+    prod       common.yaml, values-prod.yaml
+"""
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass, field, replace
 
 from foretell.discovery.names import is_stage, read_values_environment
 from foretell.discovery.target import DiscoveredTarget
@@ -15,8 +23,18 @@ from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.text.paths import join, list_parents
 
-_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
-_KEY = re.compile(r"\w++(?>\.\w++)*+")
+_LITERAL_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
+"""A release name or namespace without a variable. Helm allows 53 characters for a release."""
+_LITERAL_KEY = re.compile(r"\w++(?>\.\w++)*+")
+_YAML_SUFFIXES = (".yaml", ".yml")
+
+
+@dataclass(frozen=True, slots=True)
+class _ValuesOption:
+    """The files that one `--values` may stand for. `default` is for any other environment."""
+
+    default: str | None = None
+    by_environment: Mapping[str, str] = field(default_factory=dict)
 
 
 def find_helm_commands(
@@ -40,49 +58,82 @@ def list_releases_of(
 ) -> Iterator[DiscoveredTarget]:
     """Yield a copy of a chart's target for each environment that a command may deploy."""
     patterns = command.options.get("--values", ())
-    layers = [_find_values_files(pattern, chart.path, files) for pattern in patterns]
-    namespace = "".join(command.options.get("--namespace", ())[-1:])
-    for name in sorted({name for layer in layers for name in layer if name}) or [""]:
-        paths = tuple(filter(None, (layer.get(name) or layer.get("") for layer in layers)))
-        environments = filter(None, map(read_values_environment, reversed(paths)))
-        yield replace(
+    options = [_resolve_values_option(pattern, chart.path, files) for pattern in patterns]
+    namespaces = command.options.get("--namespace")
+    namespace = _get_literal(namespaces[-1]) if namespaces else None
+
+    def make_release(environment: str, paths: Iterable[str | None]) -> DiscoveredTarget:
+        return replace(
             chart,
-            environment=name
-            or next(
-                environments,
-                namespace if is_stage(namespace) and _NAME.fullmatch(namespace) else "",
-            ),
-            files=paths,
-            release_name=command.release
-            if _NAME.fullmatch(command.release)
-            else chart.release_name,
-            namespace=namespace if _NAME.fullmatch(namespace) else "default",
-            values=_read_switches(command),
+            environment=environment,
+            files=tuple(filter(None, paths)),
+            release_name=_get_literal(command.release) or chart.release_name,
+            namespace=namespace or "default",
+            values=_read_boolean_values(command),
         )
 
+    environments = {name for option in options for name in option.by_environment}
+    for environment in sorted(environments):
+        paths = [option.by_environment.get(environment, option.default) for option in options]
+        yield make_release(environment, paths)
 
-def _find_values_files(pattern: str, chart: str, files: RepositoryFiles) -> dict[str, str]:
-    """Return the files of one `--values`, by what its last variable stands for, or else by ""."""
+    if not environments:
+        fixed_paths = [option.default for option in options if option.default]
+        yield make_release(_guess_environment(fixed_paths, namespace), fixed_paths)
+
+
+def _get_literal(name: str) -> str | None:
+    return name if _LITERAL_NAME.fullmatch(name) else None
+
+
+def _guess_environment(values_files: Sequence[str], namespace: str | None) -> str:
+    """Return `prod` for `-f values-prod.yaml`, or else for `-n prod`. It's "" if unnamed."""
+    for file in reversed(values_files):
+        if environment := read_values_environment(file):
+            return environment
+    return namespace if namespace and is_stage(namespace) else ""
+
+
+def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> _ValuesOption:
     pattern = pattern.removeprefix("*/")  # the directory of the checkout, or of the chart
+    if not pattern.endswith(_YAML_SUFFIXES):
+        return _ValuesOption()
+
+    # The command's working directory is unknown, so use the first one with a match.
     for directory in ("", chart, *list_parents(chart)):
-        full = join(directory, pattern)
-        paths = [path for path in files.find(full) if path.endswith((".yaml", ".yml"))]
-        if not paths or not pattern.endswith((".yaml", ".yml")):
+        full_pattern = join(directory, pattern)
+        paths = [path for path in files.find(full_pattern) if path.endswith(_YAML_SUFFIXES)]
+        if not paths:
             continue
-        if "*" not in full:
-            return {} if full == join(chart, "values.yaml") else {"": full}
-        position = max(index for index, part in enumerate(full.split("/")) if "*" in part)
-        start, *_, end = full.split("/")[position].split("*")
-        return {x.split("/")[position].removeprefix(start).removesuffix(end): x for x in paths}
-    return {}
+
+        if "*" not in full_pattern:
+            is_implicit = full_pattern == join(chart, "values.yaml")  # Helm always reads it
+            return _ValuesOption(default=None if is_implicit else full_pattern)
+
+        by_environment = {_read_last_variable(full_pattern, path): path for path in paths}
+        default = by_environment.pop("", None)  # `app*.yaml` also matches `app.yaml`
+        return _ValuesOption(default, by_environment)
+    return _ValuesOption()
 
 
-def _read_switches(command: HelmCommand) -> dict[str, Any]:
+def _read_last_variable(pattern: str, path: str) -> str:
+    """Return the text that the last segment with a `*` has matched.
+
+    >>> _read_last_variable("apps/*/values-*.yaml", "apps/web/values-prod.yaml")
+    'prod'
+    """
+    segments = pattern.split("/")
+    position = max(index for index, segment in enumerate(segments) if "*" in segment)
+    prefix, *_, suffix = segments[position].split("*")
+    return path.split("/")[position].removeprefix(prefix).removesuffix(suffix)
+
+
+def _read_boolean_values(command: HelmCommand) -> dict[str, object]:
     """Return the values that `--set` makes true or false. Any other value may be a secret."""
-    values: dict[str, Any] = {}
+    values: dict[str, object] = {}
     for assignment in command.options.get("--set", ()):
         key, _, text = assignment.partition("=")
-        if _KEY.fullmatch(key) and text in ("true", "false"):
+        if _LITERAL_KEY.fullmatch(key) and text in ("true", "false"):
             with suppress(ForetellError):
                 set_values(values, assignment, "--set")
     return values

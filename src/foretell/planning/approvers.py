@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
-from foretell.discovery.revisions import RevisionInventories, split_by_deployment
+from foretell.discovery.inventory_pair import RevisionInventories, split_by_deployment
 from foretell.discovery.target import Tool
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory

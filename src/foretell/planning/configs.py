@@ -12,16 +12,14 @@ import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from foretell.discovery.revisions import (
+from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
+from foretell.discovery.repository import (
     DiscoveredRepository,
     RepositoryOrigin,
-    RevisionInventories,
-    add_discovered,
-    differ_in_more_than_stacks,
     discover_repository,
-    pair_listed_inventories,
 )
-from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.revisions import differ_in_more_than_stacks, pair_listed_inventories
+from foretell.discovery.target import HEAD, DiscoveredTarget, Tool
 from foretell.inventory.changes import compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -30,8 +28,6 @@ from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.inventory import InventoryKind
 from foretell.system.reads import Changes
 
-_HEAD = 1
-"""The head's index in `RepositoryFiles.revisions`."""
 _SAME_RENDERER = {Tool.APP_OF_APPS: Tool.HELM, Tool.KUSTOMIZE: Tool.MANIFESTS}
 _MARKER_FILES: dict[Tool, Sequence[str]] = {
     Tool.HELM: ["Chart.yaml"],
@@ -96,8 +92,7 @@ def _discover_configs(
             files,
             origin,
             settings.model_copy(update=pinned_settings),
-            stack_lists=(base.discovery.stacks, head.discovery.stacks),
-            app_lists=(base.discovery.apps, head.discovery.apps),
+            revision_settings=(base.discovery, head.discovery),
         )
 
     def make_config(repository: DiscoveredRepository) -> RevisionInventories:
@@ -110,7 +105,7 @@ def _discover_configs(
 
     lost = list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths))
     if lost:
-        restored = [replace(target, revision=_HEAD) for target in lost]
+        restored = [replace(target, revision=HEAD) for target in lost]
         base_configs.append(make_config(replace(in_both, targets=[*lost, *restored])))
 
     head_config = base_configs[0]
@@ -125,12 +120,12 @@ def _find_lost_targets(
     head_paths: frozenset[str],
 ) -> Iterator[DiscoveredTarget]:
     """Yield the base's targets that the head's files would hide, rename or give other values."""
-    head_names = {target.names for target in in_both if target.revision == _HEAD}
+    head_names = {target.names for target in in_both if target.revision == HEAD}
     # A target that the head lacks isn't hidden, because the plan shows its removal.
     planned = {
         _identify(target): target
         for target in in_both
-        if target.revision == _HEAD or target.names not in head_names
+        if target.revision == HEAD or target.names not in head_names
     }
 
     for target in in_base:

@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import (
-    RepositoryOrigin,
     RepositoryRevision,
-    RevisionInventories,
     differ_in_more_than_stacks,
     read_inventories,
 )

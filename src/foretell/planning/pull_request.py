@@ -14,12 +14,8 @@ are untrusted, so call `read_pull_request` only in the sandbox.
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 
-from foretell.discovery.revisions import (
-    RepositoryOrigin,
-    RepositoryRevision,
-    list_load_warnings,
-    load_revision,
-)
+from foretell.discovery.repository import RepositoryOrigin
+from foretell.discovery.revisions import RepositoryRevision, list_load_warnings, load_revision
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator

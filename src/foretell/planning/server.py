@@ -17,7 +17,7 @@ from typing import TypeVar
 import structlog
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.revisions import RepositoryOrigin
+from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_checkout

@@ -14,10 +14,12 @@ diagnostic carries the setting that resolves it as JSON. The others confirm disc
 import json
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.suggestions import (
+    AppEntry,
+    EntryWithOptions,
     Suggestion,
     declare_path,
     format_suggestion,
@@ -53,7 +55,7 @@ def collect_suggestions(
         return None  # an inventory that lists its deployments can't have `discovery`
 
     suggestions = [ambiguity.suggestion for ambiguity in change.ambiguities]
-    suggestions += map(_decode, file_suggestions)
+    suggestions += (cast(Suggestion, _decode(text)) for text in file_suggestions)
     # The block is optional if it would only remove pre-existing notes.
     is_needed = any(suggestions)
     for rollup in targets:
@@ -110,7 +112,7 @@ def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Sug
     if agent_config:
         yield {"overrides": {f"agent:{_get_agent_name(rollup)}": {"jobAgentConfig": agent_config}}}
     if settings:
-        yield settings
+        yield cast(Suggestion, settings)
 
     # No setting makes a Flux or Argo CD object follow this revision instead of a tag or an
     # artifact. But its path can be planned without it.
@@ -130,7 +132,7 @@ def _declare_deployed_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
 
         path, *other_paths = use.paths
         values_files = [name for name in other_paths if name.endswith((".yaml", ".yml"))]
-        entry: dict[str, Any] = {"environments": [destination or UNNAMED_ENVIRONMENT]}
+        entry: EntryWithOptions = {"environments": [destination or UNNAMED_ENVIRONMENT]}
         if use.namespace:
             entry["namespace"] = use.namespace
         if values_files:
@@ -142,7 +144,7 @@ def _propose_entries(
     proposals: Mapping[str, PathProposal],
     targets: Sequence[TargetRollup],
     listed_paths: Container[str],
-) -> dict[str, Any]:
+) -> dict[str, AppEntry]:
     """Return the `discovery.apps` entry of each path that rests on a guess, or fails with it."""
     entries = {}
     paths_with_invalid_default = set()

@@ -6,12 +6,9 @@ from typing import Any
 
 import pytest
 
-from foretell.discovery.revisions import (
-    RepositoryOrigin,
-    RepositoryRevision,
-    RevisionInventories,
-    read_inventories,
-)
+from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.repository import RepositoryOrigin
+from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.inventory.locator import InventoryLocator
 from tests.support.discovery import Discover
 from tests.support.git import Files, write_files

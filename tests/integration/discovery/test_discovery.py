@@ -8,9 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from foretell.discovery.revisions import (
-    RevisionInventories,
-)
+from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.errors import AgentRejected
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.check import find_targets

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.discovery.revisions import RepositoryOrigin, discover_repository
+from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.terraform.graph.units import Unit, read_unit

@@ -7,7 +7,8 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.revisions import RepositoryOrigin, RevisionInventories, discover_repository
+from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.discovery.starter import format_starter_inventory
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory

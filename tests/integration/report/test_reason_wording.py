@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from foretell.discovery.revisions import RepositoryOrigin, RepositoryRevision, read_inventories
+from foretell.discovery.repository import RepositoryOrigin
+from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.baseline import add_baseline

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.suggestions import format_suggestion
+from foretell.discovery.suggestions import AppEntry, Suggestion, format_suggestion
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
@@ -436,8 +436,8 @@ async def test_a_plain_diff_gets_no_suggestion(shop: Shop, files: dict[str, str]
 
 def test_a_long_suggestion_is_spread_over_short_lines() -> None:
     files = [f"/environments/shared/values-{number}.yaml" for number in range(5)]
-    environments = [{"name": "prod", "valuesFiles": files, "values": {}}, "dev"]
-    suggestion = {"apps": {"paths": {"chart": environments}}}
+    environments: AppEntry = [{"name": "prod", "valuesFiles": files, "values": {}}, "dev"]
+    suggestion: Suggestion = {"apps": {"paths": {"chart": environments}}}
 
     _, *lines = format_suggestion(suggestion, max_width=60)
 

@@ -7,11 +7,8 @@ from pathlib import Path
 from posixpath import join, normpath
 
 from foretell.cli.repository import warn_about_old_name
-from foretell.discovery.revisions import (
-    RepositoryRevision,
-    RevisionInventories,
-    read_inventories,
-)
+from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import open_runner
 from foretell.engine.outcomes.rules import PolicyGate

@@ -15,7 +15,7 @@ from foretell.cli.output import write_report
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.cli.repository import discover_work_tree
-from foretell.discovery.inventory import is_enabled
+from foretell.discovery.overrides import is_enabled
 from foretell.discovery.starter import format_starter_inventory
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
@@ -74,12 +74,12 @@ def init(
     schema = file.with_name(SCHEMA_FILE)
     schema.unlink(missing_ok=True)  # it could be a link to any file
     schema.write_text(format_schema() + "\n", "utf-8")
-    if repository.found.from_workflows:
+    if repository.proposals.from_workflows:
         repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
     typer.echo(f"Wrote {file}, and {schema} for your editor.")
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
-    if count := len(repository.found.ambiguities):
+    if count := len(repository.app_ambiguities):
         typer.echo(f"\n{file} has {pluralize(count, 'guess', 'guesses')} for you to confirm.")
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(

@@ -10,10 +10,11 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree, warn_about_old_name
-from foretell.discovery.inventory import is_enabled, list_stack_ambiguities
-from foretell.discovery.revisions import DiscoveredRepository
+from foretell.discovery.overrides import is_enabled
+from foretell.discovery.repository import DiscoveredRepository
+from foretell.discovery.stack_ambiguities import list_stack_ambiguities
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
-from foretell.discovery.target import DiscoveredTarget
+from foretell.discovery.target import BASE, DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.planning.local import locate_inventory
@@ -74,7 +75,7 @@ def discover(
     for ambiguity in repository.list_ambiguities():
         typer.echo(escape_invisible(f"ambiguous: {ambiguity.text}"))
     if suggestion := merge_suggestions(
-        ambiguity.suggestion for ambiguity in repository.found.ambiguities
+        ambiguity.suggestion for ambiguity in repository.app_ambiguities
     ):
         typer.echo("\nTo resolve this, add this to the inventory:\n\ndiscovery:")
         for line in format_suggestion(suggestion):
@@ -97,10 +98,10 @@ def _print_inventory(repository: DiscoveredRepository) -> None:
         else:
             targets.append(target)
 
-    for url in repository.found.aliases.assumed:
+    for url in repository.assumed_aliases:
         _warn(f"{url} seems to be this repository. If so, add it to `repoAliases`")
 
-    items = replace(repository, targets=targets).describe(revision=0)
+    items = replace(repository, targets=targets).describe(BASE)
     typer.echo(dump(items.content), nl=False)
 
 

@@ -16,10 +16,8 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from pathlib import Path
 
+from foretell.discovery.declared import find_declared_files
 from foretell.discovery.references import simplify
-from foretell.discovery.standalone import (
-    find_declared_files,
-)
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION

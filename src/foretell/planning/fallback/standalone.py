@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
-from foretell.discovery.revisions import RevisionInventories
+from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.standalone import (
     StandaloneSources,
 )

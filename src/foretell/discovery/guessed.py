@@ -1,0 +1,125 @@
+"""Choose the Kubernetes paths to plan that `discovery.apps` doesn't list, and build their targets.
+
+These are the *roots*, which nothing else in the repository includes or deploys, and the paths in
+`discovery.include`. Plain manifests are grouped by directory:
+
+    k8s/web.yaml, k8s/db/pvc.yaml    the target k8s
+    k8s/prod/web.yaml                the target k8s/prod, because it names an environment
+"""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Set
+from dataclasses import replace
+
+from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.layout import RepositoryLayout
+from foretell.discovery.manifest_directories import ManifestDirectories
+from foretell.discovery.names import read_names
+from foretell.discovery.roots import Roots
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.targets import GuessedTargets, PathTargetBuilder, make_target
+from foretell.kubernetes.renderers import find_file_renderer
+from foretell.kubernetes.sources.files import is_within
+from foretell.text.paths import list_parents
+
+
+def build_guessed_targets(
+    builder: PathTargetBuilder, roots: Roots, included_stacks: Collection[str]
+) -> GuessedTargets:
+    """Return the targets. `included_stacks` are the Terraform directories in `include`."""
+    layout = builder.layout
+    root_paths = {path for path in roots.paths if not builder.is_excluded(path)}
+    manifests = (root_paths & layout.files.files).difference(layout.programs)
+    included = {
+        path
+        for path in layout.files.expand(builder.settings.include)
+        if not _has_only_terraform(layout, path, included_stacks)
+    }
+    helmfiles = [path for path in layout.helmfiles.roots if not builder.is_excluded(path)]
+    other_paths = sorted((root_paths - manifests) | included)
+
+    targets = list(_build_manifest_targets(builder, roots, manifests - included))
+    ambiguities: list[Ambiguity] = []
+    for path in dict.fromkeys([*other_paths, *helmfiles]):
+        if not builder.apps.is_listed(path):
+            guessed = builder.build(path)
+            targets += guessed.targets
+            ambiguities += guessed.ambiguities
+    return GuessedTargets(targets, ambiguities)
+
+
+def _has_only_terraform(layout: RepositoryLayout, path: str, stacks: Collection[str]) -> bool:
+    if layout.is_package(path):
+        return False
+    if path in stacks:
+        return True
+    has_stacks = any(is_within(stack, {path}) for stack in stacks)
+    return has_stacks and not any(is_within(file, {path}) for file in layout.manifests)
+
+
+def _build_manifest_targets(
+    builder: PathTargetBuilder, roots: Roots, manifests: Set[str]
+) -> Iterator[DiscoveredTarget]:
+    layout = builder.layout
+    groups = _group_manifests(builder, manifests)
+    planned_separately = {*groups, *roots.included, *layout.programs}
+    for program in layout.programs:
+        if renderer := find_file_renderer(program):
+            planned_separately.add(renderer.get_target_path(program))
+    directories = ManifestDirectories(builder, planned_separately)
+
+    for path, group in groups.items():
+        needed_files = {*group, *_find_git_repository_files(layout, group)}
+        exclude = directories.list_exclusions(path, keep=needed_files)
+        names = read_names(path)
+        revisions = {revision for file in group for revision in layout.files.list_revisions(file)}
+        for revision in revisions:
+            yield replace(make_target(revision, Tool.MANIFESTS, path, names), exclude=exclude)
+
+
+def _group_manifests(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, list[str]]:
+    """Group manifests by the path of their target, omitting those of a declared directory."""
+    declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
+    undeclared = [file for file in manifests if _find_target_path(file, declared) not in declared]
+
+    # The top of the repository also has unrelated files, so each manifest there is on its own.
+    parents = set(map(posixpath.dirname, undeclared)) - {""}
+    directories = {parent for parent in parents if not is_within(parent, builder.gitops_paths)}
+
+    groups = defaultdict(list)
+    for file in sorted(undeclared):
+        groups[_find_target_path(file, directories)].append(file)
+    return groups
+
+
+def _find_target_path(file: str, directories: Set[str]) -> str:
+    """Return the outermost of `directories` with the file and its environment, or else the file.
+
+    >>> _find_target_path("k8s/db/pvc.yaml", {"k8s", "k8s/db"})
+    'k8s'
+    >>> _find_target_path("k8s/prod/pvc.yaml", {"k8s", "k8s/prod"})
+    'k8s/prod'
+    """
+    environment = read_names(file).environment
+    for directory in reversed(list(list_parents(file))):
+        if directory in directories and read_names(directory).environment == environment:
+            return directory
+    return file
+
+
+def _find_git_repository_files(layout: RepositoryLayout, manifests: Iterable[str]) -> Iterator[str]:
+    """Yield the sibling files that define the GitRepository of a Flux object in the manifests.
+
+    The object needs that file to be rendered, so it stays in the target even if Flux deploys it.
+    """
+    objects = layout.gitops_objects
+    for file in manifests:
+        names = {deployer.source for deployer in objects.get(file, ()) if deployer.source}
+        if not names:
+            continue
+
+        for sibling in layout.files.list_children(posixpath.dirname(file)):
+            defined = objects.get(sibling, ())
+            if any(source.kind == "GitRepository" and source.name in names for source in defined):
+                yield sibling

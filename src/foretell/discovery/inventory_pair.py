@@ -1,0 +1,205 @@
+"""The inventories of a change's base and head, and the inputs of the plans that compare them.
+
+An *inventory* has the deployments, environments, resources and policies of one revision. Either
+`foretell.yaml` lists the deployments, or `add_discovered` fills them in.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
+from functools import cache
+
+from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.inventory import DEPLOYMENT_KEY
+from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
+from foretell.discovery.proposals import PathProposal
+from foretell.discovery.repository import DiscoveredRepository
+from foretell.discovery.standalone import describe_assumption
+from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.engine.store.rows import PlanInputs
+from foretell.inventory.load import LoadedInventory, add_items, matches_any_target
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.model.context import Checkout
+from foretell.model.diagnostic import Assumption, AssumptionKind
+from foretell.model.inventory import Deployment, Inventory, Policy, Resource
+from foretell.system.reads import Changes
+from foretell.text.stages import rank_stage
+
+
+@dataclass(frozen=True, slots=True)
+class RevisionInventories:
+    """The inventories to compare. Maps and sets use resource identifiers, such as `web/prod/eu`.
+
+    Attributes:
+        ambiguities: Discovery's uncertain guesses about the paths that have changed.
+        notes: Messages about which inventory was used, and warnings about it.
+        assumptions: For targets that lack values, or a Flux or Argo CD object that deploys them.
+        newcomers: The Terraform stacks that don't get their environment's credentials, because
+            only the head puts their directories into that environment.
+        is_discovered: Neither inventory lists `deployments`.
+        proposals: The `discovery.apps` entry that would confirm each Kubernetes target.
+        guessed_defaults: For each target that is guessed to use a chart's defaults, the chart's
+            targets that have values files.
+    """
+
+    base: LoadedInventory
+    head: LoadedInventory
+    ambiguities: tuple[Ambiguity, ...] = ()
+    notes: tuple[str, ...] = ()
+    assumptions: Mapping[str, Assumption] = field(default_factory=dict)
+    newcomers: frozenset[str] = frozenset()
+    is_discovered: bool = False
+    proposals: Mapping[str, PathProposal] = field(default_factory=dict)
+    guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
+
+    def merge_policies(self) -> list[Policy]:
+        """Return the policies of both revisions. The head can only add policies and rules."""
+        policies = {policy.name: policy for policy in self.base.inventory.policies}
+        for head_policy in self.head.inventory.policies:
+            policy = policies.get(head_policy.name, head_policy)
+            names = {rule.name for rule in policy.rules}
+            new_rules = (rule for rule in head_policy.rules if rule.name not in names)
+            policies[policy.name] = replace(policy, rules=(*policy.rules, *new_rules))
+        return list(policies.values())
+
+    def make_plan_inputs(
+        self, base_checkout: Checkout, head_checkout: Checkout, changes: Changes | None = None
+    ) -> list[PlanInputs]:
+        """Return the inputs of each deployment of both revisions, sorted by slug.
+
+        A removed deployment gets an empty head inventory.
+        """
+        base = split_by_deployment(self.base)
+        head = split_by_deployment(self.head)
+        deployments = {
+            deployment.slug: deployment
+            for deployment in (*self.base.inventory.deployments, *self.head.inventory.deployments)
+        }
+
+        # A new deployment still gets the base's environments and resources, so that policies
+        # select it by their old names and metadata too.
+        listed = self.base.inventory if self.base.lists_deployments else Inventory()
+        without_deployments = Inventory((), listed.environments, listed.resources)
+        return [
+            PlanInputs(
+                deployment=deployment,
+                inventory=head.get(slug, Inventory()),
+                checkout=head_checkout,
+                base=base.get(slug, without_deployments),
+                base_checkout=base_checkout,
+                changes=changes,
+                assumptions=self.assumptions,
+            )
+            for slug, deployment in sorted(deployments.items())
+        ]
+
+
+def split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:
+    """Return the inventory to plan each deployment with, by slug.
+
+    A discovered deployment gets only its own resources. Otherwise, every deployment's selector
+    would be evaluated on every resource, which takes quadratic time.
+    """
+    inventory = loaded.inventory
+    if loaded.lists_deployments:
+        return {deployment.slug: inventory for deployment in inventory.deployments}
+
+    resources_by_slug: dict[str, list[Resource]] = defaultdict(list)
+    for resource in inventory.resources:
+        resources_by_slug[resource.metadata[DEPLOYMENT_KEY]].append(resource)
+    environments_by_name = {environment.name: environment for environment in inventory.environments}
+
+    def narrow(deployment: Deployment) -> Inventory:
+        resources = tuple(resources_by_slug[deployment.slug])
+        names = sorted({resource.metadata["environment"] for resource in resources})
+        environments = tuple(environments_by_name[name] for name in names)
+        return Inventory((deployment,), environments, resources, inventory.agents)
+
+    return {deployment.slug: narrow(deployment) for deployment in inventory.deployments}
+
+
+def rank_environment(loaded: LoadedInventory, name: str) -> int | None:
+    """Return when to apply an environment, the lowest first, or None if it has no position."""
+    if loaded.lists_deployments:
+        order = loaded.environment_order
+        return order.index(name) if name in order else None
+
+    patterns = loaded.discovery.environments
+    if not patterns:
+        return rank_stage(name)
+    return next((i for i, pattern in enumerate(patterns) if fnmatchcase(name, pattern)), None)
+
+
+def add_discovered(
+    inventories: RevisionInventories, files: RepositoryFiles, repository: DiscoveredRepository
+) -> RevisionInventories:
+    """Return the inventories with the discovered targets, and with the guesses behind them."""
+    base = add_items(inventories.base, repository.describe(BASE))
+    head = add_items(inventories.head, repository.describe(HEAD))
+
+    has_changed = cache(files.has_changed)  # many stacks call the same modules
+    ambiguities = tuple(
+        ambiguity
+        for ambiguity in repository.list_ambiguities()
+        if any(map(has_changed, ambiguity.paths))
+    )
+    policy_warnings = [
+        f"warning: the selector of policy {policy.name} matches no discovered target"
+        for policy in head.inventory.policies
+        if not matches_any_target(policy, split_by_deployment(head).values())
+    ]
+
+    entries = repository.proposals.entries
+    assumptions = {}
+    proposals = {}
+    newcomers = set()
+    for target in repository.targets:
+        if assumption := _find_assumption(target, repository.settings):
+            assumptions[target.identifier] = assumption
+        if target.tool is not Tool.TERRAFORM and target.path in entries:
+            proposals[target.identifier] = PathProposal(target.path, entries[target.path])
+        if is_denied_credentials(target, repository.settings):
+            newcomers.add(target.identifier)
+
+    return RevisionInventories(
+        base,
+        head,
+        ambiguities=ambiguities,
+        notes=(*inventories.notes, *policy_warnings, *repository.list_warnings()),
+        assumptions=assumptions,
+        newcomers=frozenset(newcomers),
+        is_discovered=True,
+        proposals=proposals,
+        guessed_defaults=_map_guessed_defaults(repository.targets),
+    )
+
+
+def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
+    if target.lacks_deployer:
+        detail = describe_assumption(target.path, deployers=())
+        return Assumption(AssumptionKind.NO_DEPLOYER, detail)
+    if has_only_defaults(target, settings):
+        return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))
+    return None
+
+
+def _describe_defaults(target: DiscoveredTarget) -> str:
+    chart = target.path or "the chart"
+    if target.is_beside_values_files:
+        return f"no values file of {chart} is named for production, so its defaults are planned too"
+    return f"the plan knows only the default values of {chart}"
+
+
+def _map_guessed_defaults(targets: Sequence[DiscoveredTarget]) -> dict[str, frozenset[str]]:
+    with_values = defaultdict[str, set[str]](set)
+    for target in targets:
+        if target.files:
+            with_values[target.path].add(target.identifier)
+
+    return {
+        target.identifier: frozenset(with_values[target.path])
+        for target in targets
+        if target.is_beside_values_files and not target.is_declared
+    }

@@ -1,0 +1,65 @@
+"""Look up the settings of a discovered target in `discovery.overrides` and `discovery.stacks`."""
+
+from fnmatch import fnmatchcase
+from typing import Any
+
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.engine.targets.authority import has_own_credentials
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.model.context import merge_config
+from foretell.model.plan import JsonObject
+
+
+def merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
+    """Return the fields to add to a target's deployment, as they are written in an inventory.
+
+    Later overrides win over earlier ones, and all of them over `discovery.stacks`.
+    """
+    layers: list[dict[str, Any]] = []
+    if target.tool is Tool.TERRAFORM and settings.stacks:
+        if settings.stacks.enabled:
+            layers.append({"plan": {"enabled": True}})
+        if settings.stacks.env:
+            layers.append({"jobAgentConfig": {"env": settings.stacks.env}})
+
+    for pattern, override in settings.overrides.items():
+        if matches_override(target, pattern):
+            layers.append(override.model_dump(mode="json", by_alias=True, exclude_unset=True))
+    return merge_config(*layers)
+
+
+def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
+    """Return whether a key of `discovery.overrides` matches: `web-*`, or `agent:helm`."""
+    return fnmatchcase(target.deployment, pattern) or pattern == f"agent:{target.tool}"
+
+
+def read_agent_config(target: DiscoveredTarget, settings: DiscoveryModel) -> JsonObject:
+    """Return the `jobAgentConfig` that the settings give a target."""
+    config: JsonObject = merge_overrides(target, settings).get("jobAgentConfig", {})
+    return config
+
+
+def is_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether to plan a target. Terraform is opt-in, because a plan runs code."""
+    return target.tool is not Tool.TERRAFORM or read_enabled(target, settings) is True
+
+
+def read_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> object:
+    """Return the target's `plan.enabled`, or None if the inventory doesn't set it."""
+    return merge_overrides(target, settings).get("plan", {}).get("enabled")
+
+
+def has_only_defaults(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether a target is a chart for which neither a file nor the inventory has values."""
+    if target.tool is not Tool.HELM or target.files or target.is_declared:
+        return False
+    config = read_agent_config(target, settings)
+    return {"values", "valuesFiles"}.isdisjoint(config)
+
+
+def is_denied_credentials(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    """Return whether only the head puts a stack into an environment with its own credentials."""
+    if not target.is_newcomer:
+        return False
+    config = read_agent_config(target, settings)
+    return has_own_credentials(config, target.environment)

@@ -1,0 +1,239 @@
+"""Run discovery on one checkout, or on the base and the head of a change.
+
+The result is a list of *targets*, each a path to plan in one environment and one revision, and of
+*ambiguities*, the guesses that a person should confirm. Discovery treats the files of both
+revisions as one tree, so that a target gets the same tool and names in each (ADR 25).
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.discovery.aliases import parse_url
+from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.apps import AppList
+from foretell.discovery.declared import build_declared_targets
+from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
+from foretell.discovery.guessed import build_guessed_targets
+from foretell.discovery.inventory import describe_targets
+from foretell.discovery.overrides import is_enabled, matches_override
+from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
+from foretell.discovery.roots import Roots
+from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
+from foretell.discovery.suggestions import declare_path
+from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target_names import assign_unique_names, keep_names_of_moved_targets
+from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
+from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
+from foretell.discovery.terraform.stacks import RepositoryStackFinder
+from foretell.inventory.load import DiscoveredItems
+from foretell.inventory.load.schema import DiscoveryModel, StackListModel
+from foretell.inventory.validation import suggest
+from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.text.globs import matches_any
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryOrigin:
+    """The URL and the default branch of a repository, each "" if unknown.
+
+    `directory_name` names a repository that has no URL.
+    """
+
+    url: str = ""
+    branch: str = ""
+    directory_name: str = "repository"
+
+    @property
+    def name(self) -> str:
+        """Return the last part of the URL, or else the directory's name."""
+        url = parse_url(self.url)
+        return (posixpath.basename(url.repository) if url else "") or self.directory_name
+
+    def choose_branch(self, settings: DiscoveryModel) -> str | None:
+        """Return the branch that changes are merged into, or None for `main` and `master`."""
+        return settings.branch or (None if self.branch in ("", "main", "master") else self.branch)
+
+
+def discover_repository(
+    files: RepositoryFiles,
+    origin: RepositoryOrigin,
+    settings: DiscoveryModel,
+    revision_settings: Sequence[DiscoveryModel] = (),
+) -> "DiscoveredRepository":
+    """Find the targets in all revisions of `files`. Raises InvalidRequest for invalid settings.
+
+    Args:
+        settings: The trusted settings, usually the base's. They apply to all revisions.
+        revision_settings: The settings in each revision's own inventory. They only let a change
+            edit the list of Terraform stacks, or rename a values file in `discovery.apps`.
+            Credentials never come from them.
+    """
+    graph, aliases = build_graph(files, origin.url, settings)
+    roots = Roots(graph.layout, graph, graph.values_files)
+    stack_lists = _choose_stack_lists(files, settings, revision_settings)
+    stacks = RepositoryStackFinder(graph.layout, settings, stack_lists)
+
+    builder = PathTargetBuilder(graph, settings, gitops_paths=roots.deployed)
+    guessed = build_guessed_targets(builder, roots, stacks.included)
+    declared = build_declared_targets(
+        builder,
+        guessed_paths=[target.path for target in guessed.targets],
+        revision_apps=[AppList(revision.apps, graph.layout) for revision in revision_settings],
+    )
+    app_targets = [*guessed.targets, *declared]
+    proposals = propose_entries(files, app_targets)
+
+    # These two steps compare the names from the paths, before missing ones are filled in.
+    unnamed = keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
+    unnamed = share_cluster_secrets(unnamed, graph)
+    named = assign_unique_names(unnamed, origin.name)
+    targets = mark_targets_without_deployer(named, graph, settings)
+
+    ambiguities = [
+        *roots.ambiguities,
+        *guessed.ambiguities,
+        *_list_removal_ambiguities(targets, files),
+        *proposals.ambiguities,
+    ]
+    detected = {"repo_aliases": aliases.urls, "branch": origin.choose_branch(settings)}
+    return DiscoveredRepository(
+        targets=targets,
+        settings=settings.model_copy(update=detected),
+        assumed_aliases=aliases.assumed,
+        apps=builder.apps,
+        app_ambiguities=list(_suggest_for_unresolved(ambiguities, builder, proposals)),
+        proposals=proposals,
+        stacks=stacks,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class DiscoveredRepository:
+    """The targets of all revisions, and the guesses behind them.
+
+    Attributes:
+        settings: The given settings, plus the repository's detected URLs and branch.
+        assumed_aliases: URLs that seem to be this repository, but that nobody has confirmed.
+        app_ambiguities: The ambiguities about Kubernetes paths, without those about Terraform.
+        proposals: A `discovery.apps` entry for the path of each Kubernetes target.
+    """
+
+    targets: Sequence[DiscoveredTarget]
+    settings: DiscoveryModel
+    assumed_aliases: Sequence[str]
+    apps: AppList
+    app_ambiguities: Sequence[Ambiguity]
+    proposals: EntryProposals
+    stacks: RepositoryStackFinder
+
+    def describe(self, revision: int) -> DiscoveredItems:
+        """Return the inventory items of `BASE` or `HEAD`."""
+        targets = [target for target in self.targets if target.revision == revision]
+        enabled = [target for target in targets if is_enabled(target, self.settings)]
+        return describe_targets(enabled, self.settings, self.assumed_aliases)
+
+    def format_stack_list(self) -> list[str]:
+        """Return the YAML lines below `stacks:` for the base's stacks, or [] if it has none."""
+        stacks = {
+            directory: by_revision[BASE]
+            for directory, by_revision in self.stacks.stacks.items()
+            if by_revision.get(BASE)
+        }
+        return format_stack_list(stacks) if stacks else []
+
+    def list_warnings(self) -> Iterator[str]:
+        """Yield a warning for each override that matches nothing, and each missing listed path."""
+        slugs = sorted({target.deployment for target in self.targets})
+        for pattern in self.settings.overrides:
+            if not any(matches_override(target, pattern) for target in self.targets):
+                hint = f"; {suggest(pattern, slugs)}" if slugs else ""
+                yield f"warning: discovery.overrides.{pattern} matches no deployment{hint}"
+        yield from (f"warning: {problem}" for problem in self.list_missing_paths())
+
+    def list_missing_paths(self) -> list[str]:
+        """Return a sentence for each listed directory or file that doesn't exist."""
+        problems = list(self.stacks.list_missing_paths())
+        for pattern in self.apps.unused_patterns:
+            problems.append(f"discovery.apps.paths: {pattern} has nothing to deploy")
+
+        paths = {path for target in self.targets if target.is_declared for path in target.files}
+        for path in sorted(paths - self.stacks.directories.files.files):
+            problems.append(
+                f"discovery.apps: {path} doesn't exist. A path starts in the chart's directory, or "
+                "with a leading / at the top of the repository"
+            )
+        return list(dict.fromkeys(problems))
+
+    def list_ambiguities(self) -> list[Ambiguity]:
+        terraform = list_terraform_ambiguities(self.targets, self.stacks, self.settings)
+        return [*self.app_ambiguities, *terraform]
+
+
+def _choose_stack_lists(
+    files: RepositoryFiles, settings: DiscoveryModel, revision_settings: Sequence[DiscoveryModel]
+) -> list[StackListModel]:
+    """Return each revision's own list if all have one, or else the trusted list, if any."""
+    stack_lists = [revision.stacks for revision in revision_settings if revision.stacks]
+    if len(stack_lists) == len(files.revisions):
+        return stack_lists
+    return [settings.stacks] * len(files.revisions) if settings.stacks else []
+
+
+def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
+    for directory, stacks_by_revision in finder.stacks.items():
+        # Both revisions get the newest line. If it differed, the stack would count as changed.
+        line = format_directory_line(directory, stacks_by_revision[max(stacks_by_revision)])
+        for revision, stacks in stacks_by_revision.items():
+            for stack in stacks:
+                yield replace(
+                    make_target(revision, Tool.TERRAFORM, directory, stack.names),
+                    files=stack.variant.var_files,
+                    variant=stack.variant,
+                    list_line=line,
+                    is_newcomer=not finder.is_vouched_for(stack),
+                )
+
+
+def _list_removal_ambiguities(
+    targets: Sequence[DiscoveredTarget], files: RepositoryFiles
+) -> Iterator[Ambiguity]:
+    """Yield an ambiguity for each path that the head deletes: it may never have been deployed."""
+    if len(files.revisions) == 1:
+        return
+
+    head_names = {target.names for target in targets if target.revision == HEAD}
+    removed_paths = set()
+    for target in targets:
+        if target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.lacks_deployer:
+            continue
+        if target.names not in head_names and HEAD not in files.list_revisions(target.path):
+            removed_paths.add(target.path)
+
+    for path in sorted(removed_paths):
+        text = (
+            f"Was {path} deployed? The guess is yes, so its objects show as deleted. If it "
+            "wasn't, removing it deletes nothing."
+        )
+        yield Ambiguity(text, (path,), source=path)
+
+
+def _suggest_for_unresolved(
+    ambiguities: Iterable[Ambiguity], builder: PathTargetBuilder, proposals: EntryProposals
+) -> Iterator[Ambiguity]:
+    """Yield the ambiguities that no setting resolves, each with an entry for `discovery.apps`."""
+    for ambiguity in ambiguities:
+        source = ambiguity.source or ""  # such as a chart
+        subject = ambiguity.paths[0]  # such as one of its values files
+        is_resolved = (
+            builder.apps.is_listed(source)
+            or builder.is_excluded(subject)
+            or matches_any(subject, builder.settings.include)
+        )
+        if is_resolved:
+            continue
+
+        entry = proposals.entries.get(source)
+        if entry is None:  # the path isn't planned
+            entry = make_entry(build_targets_at(builder.graph, source, builder.settings))
+        yield replace(ambiguity, suggestion=declare_path(source, entry))
