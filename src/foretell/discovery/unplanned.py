@@ -12,26 +12,31 @@ Argo CD or helmfile definition, or the inventory, states how a source is deploye
 """
 
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 
-from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_included_overlay
 from foretell.discovery.proposals import make_entry
-from foretell.discovery.standalone import StandaloneSource, StandaloneSources, collect_sources
-from foretell.discovery.suggestions import declare_path
-from foretell.discovery.target import DiscoveredTarget
-from foretell.discovery.targets import build_graph, build_targets_at
+from foretell.discovery.standalone_sources import (
+    StandaloneSource,
+    StandaloneSources,
+    collect_sources,
+)
+from foretell.discovery.suggestions import AppEntry, declare_path
+from foretell.discovery.target import BASE, HEAD, DiscoveredTarget
+from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.model.diagnostic import AssumptionKind, make_suggestion
 from foretell.model.result import SourceUse
-from foretell.text.globs import matches_any
 from foretell.text.paths import join
+
+_NOT_DEPLOYED: AppEntry = []
+"""The `discovery.apps` entry that confirms that a kustomization is only a base."""
 
 
 def find_unplanned_sources(
@@ -60,48 +65,51 @@ class _SourceFinder:
     def __init__(self, graph: SourceGraph, settings: DiscoveryModel) -> None:
         self._graph = graph
         self._layout = graph.layout
-        self._settings = settings
-        self._apps = AppList(settings.apps, graph.layout)
-        self._known_paths = {
-            *self._apps.deployed,
+        self._builder = PathTargetBuilder(graph, settings)
+        self._always_deployed = {
+            *self._builder.apps.deployed,
             *graph.layout.files.expand(settings.include),
             *graph.find_flux_clusters(),
         }
 
     def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
         """Yield a source for each revision of each unplanned render of a file."""
-        planned = {use.paths for use in uses}
-        deployed = {path for use in uses if use.deployer for path in use.paths}
+        deployed = self._collect_deployed_paths(uses)
         for path in sorted(self._graph.find_all_readers(file)):
-            if self._is_candidate(path) and not self._is_established(path, deployed):
-                yield from self._list_renders(path, planned)
+            if self._is_renderable(path) and not self._is_deployment_known(path, deployed):
+                yield from self._list_renders(path, uses)
 
     def list_moved_sources(
         self, uses: Mapping[str, Sequence[SourceUse]]
     ) -> Iterator[StandaloneSource]:
         """Yield both revisions of a kustomization, if exactly one is removed and one is added."""
-        deployed = {
-            path for own in uses.values() for use in own if use.deployer for path in use.paths
-        }
+        deployed = self._collect_deployed_paths(use for file in uses for use in uses[file])
         readers = {path for file in uses for path in self._graph.find_all_readers(file)}
-
-        by_revision: tuple[list[DiscoveredTarget], ...] = ([], [])
         kustomizations = self._layout.kustomizations.keys() - self._layout.components
+
+        in_one_revision: list[DiscoveredTarget] = []
         for path in readers & kustomizations:
-            if is_skipped(f"{path}/") or self._is_established(path, deployed):
+            if is_skipped(f"{path}/") or self._is_deployment_known(path, deployed):
                 continue
-            guesses = list(build_targets_at(self._graph, path, self._settings))
+            guesses = self._builder.build(path).targets
             if len(guesses) == 1:
-                by_revision[guesses[0].revision].append(guesses[0])
+                in_one_revision += guesses
 
-        if all(len(guesses) == 1 for guesses in by_revision):
-            (old,), (new,) = by_revision
-            source = _make_source(new, make_suggestion(**declare_path(new.path, [])))
-            yield source
-            old_guess = replace(source.guess, path=old.path, revision=old.revision)
-            yield replace(source, guess=old_guess, new_path=new.path)
+        removed = [guess for guess in in_one_revision if guess.revision == BASE]
+        added = [guess for guess in in_one_revision if guess.revision == HEAD]
+        if len(removed) == len(added) == 1:
+            suggestion = make_suggestion(**declare_path(added[0].path, _NOT_DEPLOYED))
+            new = _make_source(added[0], suggestion)
+            old_guess = replace(new.guess, path=removed[0].path, revision=BASE)
+            yield new
+            yield replace(new, guess=old_guess, new_path=new.guess.path)
 
-    def _is_candidate(self, path: str) -> bool:
+    def _collect_deployed_paths(self, uses: Iterable[SourceUse]) -> set[str]:
+        """Return the paths that the inventory, Flux, Argo CD or helmfile is known to deploy."""
+        paths = {join(path) for use in uses if use.deployer for path in use.paths}
+        return self._always_deployed | paths
+
+    def _is_renderable(self, path: str) -> bool:
         """Return whether both revisions have a kustomization or chart that can be rendered here."""
         layout = self._layout
         if path in layout.kustomizations and path not in layout.components:
@@ -115,42 +123,40 @@ class _SourceFinder:
         is_in_both = all(not revision.files.isdisjoint(markers) for revision in revisions)
         return is_in_both and not is_skipped(markers[0])
 
-    def _is_in_all_revisions(self, file: str) -> bool:
-        return all(file in revision.files for revision in self._layout.files.revisions)
-
-    def _is_left_out(self, path: str) -> bool:
-        return matches_any(path, self._settings.exclude) or self._apps.is_undeployed(path)
-
-    def _is_established(self, path: str, deployed: set[str]) -> bool:
-        """Return whether a deployer or the inventory states how a path is deployed."""
-        known = self._known_paths | set(map(join, deployed))
-        if path in known or self._is_left_out(path):
+    def _is_deployment_known(self, path: str, deployed: Set[str]) -> bool:
+        """Return whether a path is excluded, deployed, or included by a deployed path."""
+        if path in deployed or self._builder.is_excluded(path):
             return True
 
-        # Deploying staging says nothing about the production overlay that it includes.
+        # If a deployed staging overlay includes the production one, that may be deployed as well.
         if is_included_overlay(self._graph, path):
             return False
 
         # Flux and Argo CD also apply the kustomizations below a plain directory.
-        directories = {item for item in known if not self._layout.is_package(item)}
+        directories = {other for other in deployed if not self._layout.is_package(other)}
         readers = self._graph.find_all_readers(path)
-        return any(reader in known or is_within(reader, directories) for reader in readers)
+        return any(reader in deployed or is_within(reader, directories) for reader in readers)
 
-    def _list_renders(self, path: str, planned: set[tuple[str, ...]]) -> Iterator[StandaloneSource]:
-        guesses = list(build_targets_at(self._graph, path, self._settings))
-        by_revision = {guess.revision: guess for guess in guesses}
-        is_chart = guesses[0].is_chart
-        suggestion = make_suggestion(**declare_path(path, make_entry(guesses) if is_chart else []))
+    def _list_renders(self, path: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
+        """Yield a path as it is, and a chart also with each values file, unless that is planned."""
+        guesses = self._builder.build(path).targets
+        one_per_revision = {guess.revision: guess for guess in guesses}
 
-        values_files = self._list_values_files(path) if is_chart else []
-        for files in [(), *((name,) for name in values_files)]:
-            if (path or ".", *files) in planned:
-                continue
-            for guess in by_revision.values():
-                yield _make_source(replace(guess, files=files), suggestion)
+        entry = _NOT_DEPLOYED
+        values_choices: list[tuple[str, ...]] = [()]
+        if guesses[0].is_chart:
+            entry = make_entry(guesses)
+            values_choices += [(file,) for file in self._list_values_files(path)]
+        suggestion = make_suggestion(**declare_path(path, entry))
+
+        planned = {use.paths for use in uses}  # each is a directory, followed by its values files
+        for files in values_choices:
+            if (path or ".", *files) not in planned:
+                for guess in one_per_revision.values():
+                    yield _make_source(replace(guess, files=files), suggestion)
 
     def _list_values_files(self, chart: str) -> list[str]:
-        """Return each file that Helm could get as values, whatever its name."""
+        """Return the files in both revisions that Helm could get as values, whatever their name."""
         layout = self._layout
         files = set(self._graph.values_files[chart])
         for file in layout.data_files:
@@ -158,8 +164,9 @@ class _SourceFinder:
             if is_in_chart and is_data_file(posixpath.relpath(file, chart or ".")):
                 files.add(file)
 
-        usable = (file for file in files if not self._is_left_out(file))
-        return sorted(filter(self._is_in_all_revisions, usable))
+        for revision in layout.files.revisions:
+            files &= revision.files
+        return sorted(file for file in files if not self._builder.is_excluded(file))
 
 
 def _make_source(guess: DiscoveredTarget, suggestion: str) -> StandaloneSource:

@@ -16,9 +16,9 @@ An assumed render can show a change, but proves nothing, so one without changes 
 
 from collections.abc import Iterable, Sequence, Set
 from dataclasses import replace
-from functools import partial
 
 from foretell.discovery.standalone import (
+    find_standalone_deployers,
     find_standalone_sources,
 )
 from foretell.discovery.unplanned import find_unplanned_sources
@@ -126,8 +126,9 @@ class FallbackRenderer:
         if not unread:
             return
 
-        find = partial(find_standalone_sources, starts_at_deployers=True)
-        reports, _ = await plan_standalone(find, self._change, self._planner, unread)
+        reports, _ = await plan_standalone(
+            find_standalone_deployers, self._change, self._planner, unread
+        )
 
         shown = []
         for rollup in select_affected(list_targets(reports)):
@@ -145,8 +146,9 @@ class FallbackRenderer:
         if not unrendered:
             return
 
-        find = partial(find_standalone_sources, starts_at_deployers=False)
-        reports, sources = await plan_standalone(find, self._change, self._planner, unrendered)
+        reports, sources = await plan_standalone(
+            find_standalone_sources, self._change, self._planner, unrendered
+        )
         tried = select_affected(list_targets(reports))
         shown = [rollup for rollup in tried if _adds_information(rollup, unrendered)]
         self._add_standalone_targets(reports, shown)

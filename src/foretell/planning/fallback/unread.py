@@ -6,9 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.standalone import (
-    StandaloneSources,
-)
+from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.discovery.suggestions import declare_path
 from foretell.engine.coverage.inputs import InputType
 from foretell.kubernetes.sources.files import is_within

@@ -1,0 +1,133 @@
+"""Convert the sources that are rendered as a fallback to inventories (ADR 41).
+
+A *source* is a chart, an overlay or a manifest. It's rendered *standalone* if no regular target
+shows a changed file. `standalone.py` and `unplanned.py` choose the sources.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.discovery.aliases import RepositoryAliases
+from foretell.discovery.inventory import describe_targets
+from foretell.discovery.layout import is_skipped
+from foretell.discovery.names import shorten
+from foretell.discovery.proposals import make_entry
+from foretell.discovery.suggestions import declare_path
+from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.inventory.load import DiscoveredItems
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
+from foretell.model.names import TargetNames
+from foretell.model.rollup import ASSUMED
+
+_MAX_TARGETS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class StandaloneSource:
+    """A source to render on its own, in one revision.
+
+    Attributes:
+        guess: The target that discovery builds for its path, with the names from that path.
+        application: Its name in the report.
+        assumption: The report's sentence about why it was rendered on its own.
+        suggestion: The settings that would make that unnecessary, as JSON, if already known.
+        can_be_listed: Without a `suggestion`, suggest an entry for its path in `discovery.apps`.
+        new_path: Its path in the head, if it has moved. Both revisions are named after that.
+    """
+
+    guess: DiscoveredTarget
+    application: str
+    assumption: str
+    suggestion: str = ""
+    kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
+    can_be_listed: bool = True
+    new_path: str | None = None
+
+    @property
+    def target(self) -> DiscoveredTarget:
+        """The target to plan. Its path is its name, so it can't be mistaken for a real one."""
+        guess = self.guess
+        path = self.new_path or guess.path or "."
+        tool = Tool.APP_OF_APPS if guess.tool is Tool.HELM else guess.tool
+        environment = shorten(guess.environment or ASSUMED)
+        return replace(
+            guess,
+            tool=tool,
+            deployment=tool,
+            environment=environment,
+            resource=f"{path} ({environment})" if guess.files else path,
+            report_names=TargetNames(self.application, guess.resource or guess.environment),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class StandaloneSources:
+    """The inventory items to plan, and the reasons why other files have none.
+
+    Attributes:
+        assumptions: One for each resource of the inventories, by identifier.
+        unlisted: The changed files in a kustomization's directory that no kustomization lists.
+        strays: The deleted manifests that nothing has listed or deployed.
+        are_too_many: The inventories are empty, because they would exceed the limit for targets.
+    """
+
+    base: DiscoveredItems
+    head: DiscoveredItems
+    assumptions: Mapping[str, Assumption]
+    unlisted: frozenset[str] = frozenset()
+    strays: frozenset[str] = frozenset()
+    are_too_many: bool = False
+
+
+def collect_sources(
+    sources: Iterable[StandaloneSource],
+    settings: DiscoveryModel,
+    aliases: RepositoryAliases,
+    *,
+    splits_applications: bool = False,
+) -> StandaloneSources:
+    """Return the inventories of the base and the head, with a target for each distinct source.
+
+    Args:
+        splits_applications: Report each Flux or Argo CD application of a source separately.
+    """
+    distinct: dict[tuple[object, ...], StandaloneSource] = {}
+    for source in sources:
+        distinct.setdefault((source.target.revision, source.target.names), source)
+
+    # Plan all or none: with only some of its sources, a file would look fully planned.
+    are_too_many = len({source.target.names for source in distinct.values()}) > _MAX_TARGETS
+    chosen = [] if are_too_many else list(distinct.values())
+
+    settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
+
+    def describe(revision: int) -> DiscoveredItems:
+        targets = [source.target for source in chosen if source.guess.revision == revision]
+        items = describe_targets(targets, settings, aliases.assumed)
+        for agent in items.content["jobAgents"]:
+            agent["config"]["applicationRows"] = splits_applications
+        return items
+
+    return StandaloneSources(
+        base=describe(BASE),
+        head=describe(HEAD),
+        assumptions=_list_assumptions(chosen),
+        are_too_many=are_too_many,
+    )
+
+
+def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumption]:
+    assumptions = {}
+    for source in sources:
+        path = source.guess.path
+        suggestion = source.suggestion
+        if source.can_be_listed and not suggestion:
+            entry = make_entry([other.guess for other in sources if other.guess.path == path])
+            suggestion = make_suggestion(**declare_path(path, entry))
+
+        is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
+        assumptions[source.target.identifier] = Assumption(
+            source.kind, source.assumption, suggestion, is_probably_undeployed=is_undeployed
+        )
+    return assumptions
