@@ -66,17 +66,16 @@ def describe_targets(
     for target in targets:
         representatives.setdefault(target.deployment, target)
 
+    tools = sorted({target.tool for target in targets})
+    environments = sorted({target.environment for target in targets})
     content = {
-        "jobAgents": [
-            _describe_agent(tool, targets, settings)
-            for tool in sorted({target.tool for target in targets})
-        ],
+        "jobAgents": [_describe_agent(tool, targets, settings) for tool in tools],
         "environments": [
             {
                 "name": name,
                 "resourceSelector": _make_selector("resource.metadata.environment", name),
             }
-            for name in sorted({target.environment for target in targets})
+            for name in environments
         ],
         "resources": [_describe_resource(target) for target in targets],
         "deployments": [
