@@ -6,12 +6,11 @@ from pathlib import Path
 import typer
 
 from foretell.discovery.repository import DiscoveredRepository, discover_repository
-from foretell.discovery.target import BASE
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, add_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, RepositoryFiles
 from foretell.planning.local import locate_inventory, read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings

@@ -24,6 +24,7 @@ from foretell.discovery.references import (
     find_values,
 )
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import BASE
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.text.urls import Url
 
@@ -136,7 +137,7 @@ def _group_by_unknown_url(
 
 def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInFile]) -> bool:
     """Return whether enough of the objects point to manifests that the base revision has."""
-    base = layout.files.revisions[0]
+    base = layout.files.revisions[BASE]
     local_count = 0
     for file, obj in objects:
         paths = layout.find_deployed_paths(file, obj) - {""}  # every repository has a root
@@ -168,7 +169,7 @@ def _list_source_urls(obj: GitOpsObject, urls_by_source: Mapping[str, list[str]]
 
 
 def _read_base(layout: RepositoryLayout, file: str) -> str:
-    return (layout.files.revisions[0].read(file) or b"").decode(errors="replace")
+    return (layout.files.revisions[BASE].read(file) or b"").decode(errors="replace")
 
 
 def _matches(url: Url, others: Iterable[str]) -> bool:

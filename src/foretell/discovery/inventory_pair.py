@@ -16,11 +16,11 @@ from foretell.discovery.overrides import has_only_defaults, is_denied_credential
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_assumption
-from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import LoadedInventory, add_items, matches_any_target
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource

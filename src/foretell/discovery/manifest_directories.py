@@ -13,8 +13,8 @@ import posixpath
 from collections.abc import Iterable, Iterator, Set
 
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.target import BASE
 from foretell.discovery.targets import PathTargetBuilder
+from foretell.kubernetes.sources.files import BASE
 from foretell.text.globs import matches_any
 
 

@@ -18,10 +18,10 @@ from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
-from foretell.discovery.roots import Roots
+from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.suggestions import declare_path
-from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.target_names import assign_unique_names, keep_names_of_moved_targets
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
@@ -29,7 +29,7 @@ from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
 from foretell.text.globs import matches_any
 
 
@@ -70,7 +70,7 @@ def discover_repository(
             Credentials never come from them.
     """
     graph, aliases = build_graph(files, origin.url, settings)
-    roots = Roots(graph.layout, graph, graph.values_files)
+    roots = find_roots(graph)
     stack_lists = _choose_stack_lists(files, settings, revision_settings)
     stacks = RepositoryStackFinder(graph.layout, settings, stack_lists)
 
@@ -191,7 +191,7 @@ def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTa
                     files=stack.variant.var_files,
                     variant=stack.variant,
                     list_line=line,
-                    is_newcomer=not finder.is_vouched_for(stack),
+                    is_newcomer=not finder.may_use_credentials(stack),
                 )
 
 

@@ -1,8 +1,8 @@
 """Find the *roots*: the deployed charts, directories and files that no other path deploys.
 
     clusters/prod/      root: a Flux cluster, which deploys apps/web
-    apps/web/           no root: it's planned through clusters/prod, with the right values
-    apps/draft/         no root: Flux deploys its neighbors, so it's probably disabled
+    apps/web/           not a root: it's planned through clusters/prod, with the right values
+    apps/draft/         not a root: Flux deploys its neighbors, so it's probably disabled
     charts/tool/        root: nothing refers to it, so it's probably deployed by hand or by CI
 
 The first step handles *deployers*: paths whose Flux, Argo CD or helmfile objects point to other
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from foretell.discovery.ambiguities import Ambiguity, guess_not_deployed
-from foretell.discovery.graph import Reach, SourceGraph, ValuesFiles
+from foretell.discovery.graph import Reach, SourceGraph
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.overlays import (
     is_base_of_other_environment,
@@ -27,6 +27,7 @@ from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
+@dataclass(frozen=True, slots=True)
 class Roots:
     """The roots of a repository.
 
@@ -37,27 +38,35 @@ class Roots:
         ambiguities: A question for the user about each path that was left out on a guess.
     """
 
-    def __init__(
-        self, layout: RepositoryLayout, graph: SourceGraph, values_files: ValuesFiles
-    ) -> None:
-        self.included = layout.find_included_paths()
-        clusters = graph.find_flux_clusters()
-        candidates = _list_candidates(graph, values_files.keys(), set(clusters), self.included)
-        reach_by_path = {path: graph.find_reach(path) for path in candidates}
+    paths: list[str]
+    deployed: set[str]
+    included: set[str]
+    ambiguities: list[Ambiguity]
 
-        deployers = _select_deployers(graph, clusters, reach_by_path, self.included)
-        leaves = [
-            path
-            for path, reach in reach_by_path.items()
-            if not reach.deployed
-            and not is_within(path, deployers.deployed)
-            and not (path in self.included and _has_deployed_reader(graph, path, deployers))
-        ]
-        leaf_roots, leaf_ambiguities = _select_leaves(graph, leaves, deployers)
 
-        self.paths = deployers.roots + leaf_roots
-        self.deployed = deployers.deployed
-        self.ambiguities = deployers.ambiguities + leaf_ambiguities
+def find_roots(graph: SourceGraph) -> Roots:
+    """Select the roots among the deployers, and then among the leaves."""
+    included = graph.layout.find_included_paths()
+    clusters = graph.find_flux_clusters()
+    candidates = _list_candidates(graph, set(clusters), included)
+    reach_by_path = {path: graph.find_reach(path) for path in candidates}
+
+    deployers = _select_deployers(graph, clusters, reach_by_path, included)
+    leaves = [
+        path
+        for path, reach in reach_by_path.items()
+        if not reach.deployed
+        and not is_within(path, deployers.deployed)
+        and not (path in included and _has_deployed_reader(graph, path, deployers))
+    ]
+    leaf_roots, leaf_ambiguities = _select_leaves(graph, leaves, deployers)
+
+    return Roots(
+        paths=deployers.roots + leaf_roots,
+        deployed=deployers.deployed,
+        included=included,
+        ambiguities=deployers.ambiguities + leaf_ambiguities,
+    )
 
 
 @dataclass(slots=True)
@@ -92,15 +101,13 @@ class _Deployers:
             self.flux_directories.update(_map_top_directories(path, reach.deployed).values())
 
 
-def _list_candidates(
-    graph: SourceGraph, charts: Iterable[str], clusters: set[str], included: set[str]
-) -> Iterator[str]:
+def _list_candidates(graph: SourceGraph, clusters: set[str], included: set[str]) -> Iterator[str]:
     """Yield the renderable paths that are neither in a Flux cluster nor a part of another path."""
     if "" in clusters:
         return  # the whole repository is one cluster
 
     layout = graph.layout
-    main_files = {chart: posixpath.join(chart, "Chart.yaml") for chart in charts}
+    main_files = {chart: posixpath.join(chart, "Chart.yaml") for chart in graph.values_files}
     for directory, file in layout.kustomizations.items():
         if directory not in layout.components and layout.find_chart(directory) is None:
             main_files[directory] = file

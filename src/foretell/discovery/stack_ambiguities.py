@@ -39,7 +39,7 @@ def list_terraform_ambiguities(
 
     for text, affected in stacks_by_text.items():
         # A list of stacks replaces all guesses, so a new one has to be complete.
-        entries = finder.lines
+        entries = finder.entries
         if settings.stacks:
             directories = [stack.path or "." for stack in affected]
             entries = {directory: entries[directory] for directory in directories}
@@ -54,7 +54,7 @@ def _offer_to_enable(
         suggestion = Suggestion(stacks={"enabled": True})
     else:
         advice = "list your stacks in the inventory. `foretell init` proposes the list"
-        suggestion = Suggestion(stacks={"paths": finder.lines})
+        suggestion = Suggestion(stacks={"paths": finder.entries})
 
     text = "Do you want to plan Terraform? A plan runs code with your credentials."
     paths = _list_input_paths(stacks, finder)

@@ -28,12 +28,12 @@ from foretell.discovery.standalone_sources import (
     collect_sources,
 )
 from foretell.discovery.suggestions import declare_path
-from foretell.discovery.target import HEAD, DiscoveredTarget
+from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import HEAD, RepositoryFiles
 from foretell.model.diagnostic import make_suggestion
 from foretell.model.names import is_collection
 from foretell.model.result import SourceUse

@@ -13,9 +13,10 @@ from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
-from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import BASE, HEAD
 from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
 from foretell.model.names import TargetNames
 from foretell.model.rollup import ASSUMED

@@ -8,10 +8,6 @@ from typing import Any
 from foretell.discovery.terraform.variants import StackVariant
 from foretell.model.names import TargetNames
 
-# Indices into `RepositoryFiles.revisions`. A single checkout, as in `foretell init`, is the base.
-BASE = 0
-HEAD = 1
-
 
 class Tool(StrEnum):
     """How a target is rendered. The value is also the name of its job agent in the inventory.

@@ -10,7 +10,8 @@ from dataclasses import replace
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import make_slug, shorten
-from foretell.discovery.target import BASE, HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.kubernetes.sources.files import BASE, HEAD
 from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
 
 

@@ -19,12 +19,12 @@ from foretell.discovery.repository import (
     discover_repository,
 )
 from foretell.discovery.revisions import differ_in_more_than_stacks, pair_listed_inventories
-from foretell.discovery.target import HEAD, DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.inventory.changes import compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
+from foretell.kubernetes.sources.files import HEAD, RepositoryFiles, open_checkouts
 from foretell.model.inventory import InventoryKind
 from foretell.system.reads import Changes
 

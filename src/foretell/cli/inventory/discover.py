@@ -14,9 +14,10 @@ from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.stack_ambiguities import list_stack_ambiguities
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
-from foretell.discovery.target import BASE, DiscoveredTarget
+from foretell.discovery.target import DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import BASE
 from foretell.planning.local import locate_inventory
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import join_names

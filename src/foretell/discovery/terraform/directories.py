@@ -17,10 +17,6 @@ from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.stack import is_generated
 from foretell.text.paths import find_reachable, join
 
-# A `revision` is an index into `RepositoryFiles.revisions`. A single revision counts as the base.
-BASE = 0
-HEAD = 1
-
 # `source = "../lib"` and `backend "s3" {`, in HCL or JSON.
 _LOCAL_SOURCE = re.compile(r'\bsource"? *+[=:] *+"(\.\.?/[^"]*+)"')
 _BACKEND = re.compile(r'\bbackend(?: ++"?\w++"? *+\{|" *+:)')

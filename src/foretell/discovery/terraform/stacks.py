@@ -10,7 +10,7 @@ A *stack* is one state of a root module or Terragrunt unit. This *stack list* de
 If the inventory has a list, only its directories are planned. Otherwise, stacks are detected from
 `atlantis.yaml` and file names. Each revision is read with its own list, so a pull request can add
 a stack. But editing the list can't destroy or rename a stack (`carry_over_stacks`), or give it an
-environment's credentials (`is_vouched_for`).
+environment's credentials (`may_use_credentials`).
 """
 
 import posixpath
@@ -23,7 +23,7 @@ from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.terraform.atlantis import read_atlantis_config
 from foretell.discovery.terraform.carry_over import carry_over_stacks
 from foretell.discovery.terraform.detected import StackDetector
-from foretell.discovery.terraform.directories import BASE, HEAD, StackDirectories
+from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.list_writer import (
     DirectoryEntry,
@@ -33,6 +33,7 @@ from foretell.discovery.terraform.list_writer import (
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
+from foretell.kubernetes.sources.files import BASE, HEAD
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
 
@@ -108,14 +109,14 @@ class RepositoryStackFinder:
         return StackDetector(self.directories, self._atlantis, guesser)
 
     @cached_property
-    def lines(self) -> dict[str, DirectoryEntry]:
+    def entries(self) -> dict[str, DirectoryEntry]:
         """The value for `discovery.stacks.paths` that declares each directory's newest stacks."""
         return {
             directory or ".": describe_directory(by_revision[max(by_revision)])
             for directory, by_revision in self.stacks.items()
         }
 
-    def is_vouched_for(self, stack: FoundStack) -> bool:
+    def may_use_credentials(self, stack: FoundStack) -> bool:
         """Return whether a stack may get the credentials of its environment.
 
         A pull request can call anything `prod`, so the evidence must come from the base revision.

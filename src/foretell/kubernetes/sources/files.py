@@ -15,6 +15,10 @@ from foretell.system.tree import is_inside_any
 from foretell.text.globs import expand_pattern
 from foretell.text.paths import join, list_parents
 
+# Indices into `RepositoryFiles.revisions`. A single checkout, as in `foretell init`, is the base.
+BASE = 0
+HEAD = 1
+
 _MAX_BYTES = 1024**2
 """Only the start of a larger file is read."""
 
