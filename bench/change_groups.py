@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from bench import Line
+from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import assess_change
-from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.report.changes.change_groups import group_by_changes
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target

@@ -25,6 +25,7 @@ from foretell.engine.plans.progress import make_first_report_job, make_progress_
 from foretell.forges.github.auth import AppAuth
 from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.plan import (
     AgentId,
@@ -38,7 +39,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.report.changes.change_groups import group_by_changes

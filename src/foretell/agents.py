@@ -12,21 +12,12 @@ from foretell.kubernetes.agent import (
     Manifests,
     compare_manifests,
 )
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import (
-    Action,
-    Done,
-    Kind,
-    KindResult,
-    Leftovers,
-    Outcome,
-    Pending,
-    ResourceChange,
-    Unsupported,
-)
+from foretell.model.result import Done, Kind, KindResult, Leftovers, Outcome, Pending, Unsupported
 from foretell.reasons import Reason
 from foretell.system.output import tail
 from foretell.system.process import Limits, ProcessError, run

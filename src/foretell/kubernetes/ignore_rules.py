@@ -17,8 +17,8 @@ from foretell.inventory.load.build import SourceFile, parse_source_file
 from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
+from foretell.model.change import format_object_title
 from foretell.model.inventory import CompareSettings, IgnoreEntry
-from foretell.model.result import format_object_title
 from foretell.secrets.names import get_name_patterns
 from foretell.system.process import Limits, ProcessError
 from foretell.system.sandbox import FunctionFailed, Sandbox

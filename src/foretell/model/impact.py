@@ -11,7 +11,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from foretell.model.result import PLAN_KIND, Action, Effect, Impact, ResourceChange
+from foretell.model.change import Action, Effect, Impact, ResourceChange
+from foretell.model.result import PLAN_KIND
 from foretell.text.diff.fields import FieldAction, FieldChange, split_path
 from foretell.text.wording import join_names, shorten
 

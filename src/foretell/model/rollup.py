@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.errors import MachineFailure
+from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Check, Finding, Severity, sort_findings
@@ -28,7 +29,6 @@ from foretell.model.result import (
     Kind,
     KindChanges,
     KindResult,
-    ResourceChange,
     SourceUse,
     Status,
 )

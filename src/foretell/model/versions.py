@@ -8,8 +8,8 @@ other, such as a volume's `subPath`, the same number could select different data
 import re
 from collections.abc import Iterable, Iterator, Set
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import changes_image
-from foretell.model.result import ResourceChange
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import IMAGE, VERSION
 

@@ -18,11 +18,12 @@ from pathlib import Path
 
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import AgentRejected
+from foretell.model.change import Action
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Action, Status
+from foretell.model.result import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange

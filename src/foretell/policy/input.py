@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext
 from foretell.model.finding import sort_findings
 from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
-from foretell.model.result import Action, ChangeValues, KindResult, ResourceChange
+from foretell.model.result import ChangeValues, KindResult
 from foretell.model.verdict import KindDocument, build_rule_input
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

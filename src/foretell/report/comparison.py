@@ -8,9 +8,10 @@ from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, ResultId, TargetId
-from foretell.model.result import Kind, ResourceChange, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import (
     InvocationState,
     ResultState,

@@ -15,8 +15,9 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
+from foretell.model.change import Action
 from foretell.model.plan import InvocationId
-from foretell.model.result import Action, Done, KindResult, Unsupported
+from foretell.model.result import Done, KindResult, Unsupported
 from foretell.testing.agents import (
     AgentCase,
     AgentContract,

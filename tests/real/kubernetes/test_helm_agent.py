@@ -16,10 +16,11 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.kubernetes.agent import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.model.change import Action
 from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
-from foretell.model.result import Action, Done, KindResult
+from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.model.result import Action
+from foretell.model.change import Action
 from foretell.model.summary import count_changes
 from tests.support.canary import assert_absent
 from tests.support.waiting import TIMEOUT

@@ -11,8 +11,9 @@ from playwright.async_api import Page, Route, async_playwright, expect
 
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
+from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
-from foretell.model.result import Action, Done, Kind, KindResult, ResourceChange
+from foretell.model.result import Done, Kind, KindResult
 from foretell.model.summary import PlanReport
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file

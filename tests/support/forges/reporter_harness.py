@@ -11,6 +11,7 @@ from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.inventory import Deployment
 from foretell.model.plan import (
@@ -28,7 +29,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Action, Evidence, Kind, ResourceChange, Status
+from foretell.model.result import Evidence, Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

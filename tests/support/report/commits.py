@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import assess_change
-from foretell.model.result import Action, Evidence, ResourceChange
+from foretell.model.result import Evidence
 from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict

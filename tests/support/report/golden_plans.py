@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.plan import (
     AgentId,
@@ -21,7 +22,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Action, Evidence, Kind, ResourceChange, Status
+from foretell.model.result import Evidence, Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import (
     PlanReport,

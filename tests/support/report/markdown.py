@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.plan import PlanStatus, TargetId
-from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.result import Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues

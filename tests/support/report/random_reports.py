@@ -10,6 +10,7 @@ from random import Random
 from typing import Any, TypeVar
 from uuid import UUID
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
@@ -24,7 +25,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Action, Evidence, Kind, Phase, ResourceChange, Status
+from foretell.model.result import Evidence, Kind, Phase, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, PushChanges, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -8,6 +8,7 @@ import pytest
 
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, Checkout, DispatchContext, SideBuilder, Version
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import (
@@ -32,14 +33,12 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.result import (
-    Action,
     Done,
     Kind,
     KindResult,
     Phase,
     PolicySides,
     RemoteChange,
-    ResourceChange,
     SourceUse,
 )
 from foretell.model.target import Target

@@ -7,6 +7,7 @@ import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
+from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import AgentRef
 from foretell.model.plan import (
@@ -18,7 +19,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Evidence, Kind, KindResult, ResourceChange, Status
+from foretell.model.result import Evidence, Kind, KindResult, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from tests.support.kubernetes.manifests import config_map, diff

@@ -8,8 +8,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent import DiffConfig, ManifestDiff, Manifests, compare_manifests
 from foretell.kubernetes.unrendered import strip_positions
+from foretell.model.change import Action
 from foretell.model.inventory import CompareSettings, IgnoreEntry
-from foretell.model.result import Action
 from foretell.testing.agents import agent_tools
 
 SECRET = "c4n4ry-v4lue"

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.inventory.selectors import compile_selector
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
@@ -23,7 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import (
     InvocationState,
     ResultState,

@@ -5,9 +5,9 @@ from operator import eq
 
 import pytest
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import assess_change
 from foretell.model.plan import ResultId
-from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import describe_groups

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from foretell.kubernetes.diff import CompareOptions, compare
+from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.plan import (
     AgentId,
@@ -14,7 +15,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, ResourceChange, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from foretell.kubernetes.diff import compare
+from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import assess_change
-from foretell.model.result import Action, ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.model.summary import ResourceCounts, count_distinct_changes
 from foretell.report.changes.change_groups import group_by_changes

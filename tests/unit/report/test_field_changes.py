@@ -4,10 +4,10 @@ from typing import Any
 
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.helm.values_diff import compare_values
+from foretell.model.change import Impact, ResourceChange
 from foretell.model.digest import Key
 from foretell.model.impact import is_metadata
 from foretell.model.plan import ResultId
-from foretell.model.result import Impact, ResourceChange
 from foretell.model.rollup import ResultState, aggregate_targets
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import count_images

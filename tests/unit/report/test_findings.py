@@ -10,10 +10,11 @@ import pytest
 from rich.console import Console
 
 from foretell.engine.coverage.lines import locate_findings
+from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import ResultId
-from foretell.model.result import Action, Kind, ResourceChange, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import evaluate_findings

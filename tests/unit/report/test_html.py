@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from foretell.kubernetes.diff import Comparison
 from foretell.kubernetes.diff.report import make_target_report
+from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Action, ResourceChange
 from foretell.model.summary import Summary
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file

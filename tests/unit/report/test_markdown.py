@@ -7,9 +7,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Action, Evidence, ResourceChange
+from foretell.model.result import Evidence
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import (
     TargetCategory,

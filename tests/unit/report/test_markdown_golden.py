@@ -11,7 +11,8 @@ from html import unescape
 import pytest
 from markdown_it import MarkdownIt
 
-from foretell.model.result import Action, Status
+from foretell.model.change import Action
+from foretell.model.result import Status
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import describe_changes, format_summary_line, summarize
 from foretell.report.changes.change_groups import group_by_changes

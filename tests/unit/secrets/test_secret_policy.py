@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff import compare
-from foretell.model.result import Action
+from foretell.model.change import Action
 from foretell.policy.input import make_policy_input
 from foretell.secrets.documents import list_unquoted_parts
 from foretell.secrets.masking import Secrets

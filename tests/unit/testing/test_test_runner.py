@@ -10,9 +10,10 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.template import Templates
+from foretell.model.change import Action
 from foretell.model.context import Side
 from foretell.model.plan import JsonObject
-from foretell.model.result import Action, Done, KindResult, Outcome, Pending
+from foretell.model.result import Done, KindResult, Outcome, Pending
 from foretell.testing.agents import (
     AgentCase,
     AgentContract,

@@ -23,12 +23,8 @@ from foretell.kubernetes.diff.naming import has_generated_name
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.sides import Sides
+from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.impact import assess_change
-from foretell.model.result import (
-    Action,
-    Impact,
-    ResourceChange,
-)
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.effects import DeployerChange
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, ValuesFingerprint
+from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic, make_suggestion
-from foretell.model.result import Action, ResourceChange
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names

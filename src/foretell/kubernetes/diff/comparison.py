@@ -12,18 +12,11 @@ from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import Sides, read_sides
 from foretell.kubernetes.diff.variants import make_variant
+from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.impact import raise_impact
-from foretell.model.result import (
-    Action,
-    ChangeValues,
-    Effect,
-    Kind,
-    KindResult,
-    ResourceChange,
-    Unmasked,
-)
+from foretell.model.result import ChangeValues, Kind, KindResult, Unmasked
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.secret_manifests import is_secret_manifest

@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
-from foretell.model.result import Effect
+from foretell.model.change import Effect
 
 _HOOK_REASON = "it becomes a hook"
 _REMOVALS = (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT)

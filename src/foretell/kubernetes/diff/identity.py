@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from foretell.model.result import format_object_title
+from foretell.model.change import format_object_title
 from foretell.text.nested import get_map
 from foretell.text.wording import pluralize
 

@@ -27,9 +27,10 @@ from foretell.kubernetes.findings.pods import (
     list_required_labels,
     matches_selector,
 )
+from foretell.model.change import Effect, ResourceChange, format_object_title
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
-from foretell.model.result import Effect, ResourceChange, Unmasked, format_object_title
+from foretell.model.result import Unmasked
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.text.nested import FieldPath, get_at, get_field, get_map

@@ -16,8 +16,8 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
+from foretell.model.change import Effect, Impact
 from foretell.model.finding import Check, Severity
-from foretell.model.result import Effect, Impact
 
 
 def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:

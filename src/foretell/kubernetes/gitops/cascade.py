@@ -28,7 +28,7 @@ from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, l
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart
-from foretell.model.result import Effect
+from foretell.model.change import Effect
 from foretell.system.sandbox import Isolation
 from foretell.text.nested import is_equal
 

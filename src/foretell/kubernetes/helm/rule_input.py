@@ -2,7 +2,8 @@
 
 import re
 
-from foretell.model.result import Action, KindResult
+from foretell.model.change import Action
+from foretell.model.result import KindResult
 
 _GITOPS_TYPE = re.compile(
     r"argoproj\.io/\w++ Application(?:Set)?|(?:helm|kustomize|source)\.toolkit\.fluxcd\.io/.*"

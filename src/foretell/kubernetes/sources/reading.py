@@ -22,8 +22,8 @@ from foretell.kubernetes.sources.specs import (
     find_placeholders,
 )
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
+from foretell.model.change import format_object_title
 from foretell.model.context import merge_config
-from foretell.model.result import format_object_title
 from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump

@@ -12,8 +12,8 @@ The name is only a label. No verdict depends on it (ADR 47).
 import posixpath
 from collections.abc import Sequence, Set
 
+from foretell.model.change import ResourceChange
 from foretell.model.names import is_collection
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 
 _WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")

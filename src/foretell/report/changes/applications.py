@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.model.change import Effect, ResourceChange
 from foretell.model.commit import ChangedFile
-from foretell.model.result import Effect, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange

@@ -16,10 +16,11 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Severity
 from foretell.model.impact import DENIAL_RANK, RANKS, is_destructive, rank_by_risk
-from foretell.model.result import UNRENDERED, VALUES, Action, Impact, ResourceChange
+from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     ChangeKey,

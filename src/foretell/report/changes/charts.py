@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from foretell.model.result import Action, ResourceChange
+from foretell.model.change import Action, ResourceChange
 from foretell.text.diff.fields import FieldChange
 
 _DECLARED_VERSIONS = {

@@ -6,9 +6,10 @@ A `ChangeGroup` holds the targets that have the same changes.
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 
+from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile
 from foretell.model.impact import list_new_images
-from foretell.model.result import UNRENDERED, VALUES, ResourceChange
+from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.summary import (
     TargetCategory,
     describe_unsettled,

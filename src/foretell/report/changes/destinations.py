@@ -14,8 +14,8 @@ application, and the *destination*, which is a cluster or an environment.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
+from foretell.model.change import ResourceChange
 from foretell.model.names import DEFAULTS_DESTINATION
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.report.changes.application_names import ApplicationNamer, is_application, is_stack
 from foretell.report.changes.quoting import quote_name

@@ -8,7 +8,8 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from foretell.model.result import UNRENDERED, Action, Impact, KindChanges, ResourceChange
+from foretell.model.change import Action, Impact, ResourceChange
+from foretell.model.result import UNRENDERED, KindChanges
 from foretell.text.diff.fields import FieldChange, split_path
 
 _FILE_START = re.compile(r"^(?=--- (.*)\n\+\+\+ \1\n@@ )", re.MULTILINE)

@@ -15,20 +15,14 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.model.change import READ_DURING_APPLY, Action, Effect, ResourceChange
 from foretell.model.impact import (
     is_metadata,
     rank_by_risk,
     shorten_path,
     shorten_value,
 )
-from foretell.model.result import (
-    PLAN_KIND,
-    READ_DURING_APPLY,
-    UNRENDERED,
-    Action,
-    Effect,
-    ResourceChange,
-)
+from foretell.model.result import PLAN_KIND, UNRENDERED
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.updates import Update, list_image_updates, list_other_fields

@@ -8,8 +8,8 @@ yields, and pass their changes to `with_context_lines`.
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from foretell.model.change import ResourceChange
 from foretell.model.plan import ResultId
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import ResultState, TargetState, aggregate_target
 from foretell.model.summary import PlanReport
 from foretell.text.diff.unified import diff_texts

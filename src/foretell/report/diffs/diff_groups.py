@@ -17,6 +17,7 @@ from collections.abc import Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.impact import (
     DENIAL_RANK,
     MINOR_RANK,
@@ -26,7 +27,6 @@ from foretell.model.impact import (
     list_image_changes,
     rank_by_risk,
 )
-from foretell.model.result import Action, Impact, ResourceChange
 from foretell.model.summary import TargetCategory, format_target_name
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.target_status import is_blocked

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import MINOR_RANK, rank_by_risk, rank_fields
-from foretell.model.result import ResourceChange
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk, assign_fields, split_hunks
 

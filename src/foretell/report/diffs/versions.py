@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import changes_image
-from foretell.model.result import ResourceChange
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.diffs.hunks import keep_hunks, list_hunks
 from foretell.text.diff.fields import FieldChange

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.override import NOT_OVERRIDABLE
@@ -22,11 +23,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import (
-    Evidence,
-    Kind,
-    ResourceChange,
-)
+from foretell.model.result import Evidence, Kind
 from foretell.model.revision import ComparedRevisions
 from foretell.model.rollup import (
     InvocationState,

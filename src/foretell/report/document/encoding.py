@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import describe_change, get_impact
@@ -20,11 +21,7 @@ from foretell.model.plan import (
     PlanStatus,
     ResultId,
 )
-from foretell.model.result import (
-    KindResult,
-    ResourceChange,
-    Status,
-)
+from foretell.model.result import KindResult, Status
 from foretell.model.rollup import (
     AgentRollup,
     ResultState,

@@ -21,6 +21,7 @@ from typing import Annotated, Literal, dataclass_transform
 
 import msgspec
 
+from foretell.model.change import Action, Effect, Impact
 from foretell.model.commit import Coverage, Risk
 from foretell.model.context import AgentRef
 from foretell.model.finding import Finding
@@ -29,13 +30,7 @@ from foretell.model.plan import (
     PlanReason,
     PlanStatus,
 )
-from foretell.model.result import (
-    Action,
-    Effect,
-    Impact,
-    Phase,
-    Status,
-)
+from foretell.model.result import Phase, Status
 from foretell.model.revision import Baseline
 from foretell.model.summary import (
     Conclusion,

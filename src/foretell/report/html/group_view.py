@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup, aggregate_has_changes
 from foretell.model.summary import ChangeKey, ChangeKeys, LineCounts
 from foretell.model.versions import NewVersions

@@ -14,8 +14,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import is_destructive, scales_to_zero
-from foretell.model.result import KindChanges, ResourceChange
+from foretell.model.result import KindChanges
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import LineCounts
 from foretell.report.changes.change_groups import UNDEPLOYED, ChangeGroup

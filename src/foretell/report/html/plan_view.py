@@ -16,10 +16,10 @@ from collections.abc import Container, Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport, TargetCategory, build_selector, format_target_names
 from foretell.model.versions import NewVersions

@@ -16,10 +16,10 @@ from enum import StrEnum
 from itertools import chain
 from typing import Any
 
+from foretell.model.change import Action
 from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Finding, Severity
 from foretell.model.impact import PAST_TENSE
-from foretell.model.result import Action
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.model.summary import format_target_name
 from foretell.report.markdown.escape import replace_invisible

@@ -7,8 +7,9 @@ A chart upgrade repeats its version in many places. The report shortens two of t
   sets a version, and the objects that it deploys show the effect.
 """
 
+from foretell.model.change import Effect, ResourceChange
 from foretell.model.impact import is_metadata
-from foretell.model.result import UNRENDERED, Effect, ResourceChange
+from foretell.model.result import UNRENDERED
 from foretell.model.versions import NewVersions
 from foretell.report.changes.sentences import (
     name_object,

@@ -13,9 +13,9 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
-from foretell.model.result import Action, Effect, Impact, ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code

@@ -10,9 +10,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_denial_note
 from foretell.report.changes.destinations import Destinations

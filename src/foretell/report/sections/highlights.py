@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
+from foretell.model.change import Action
 from foretell.model.impact import rank_by_risk
-from foretell.model.result import Action
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
 from foretell.report.changes.counts import count_artifacts, count_images, list_possible_images
 from foretell.report.sections.cells import CellPart, Style, limit_parts

@@ -11,8 +11,9 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.impact import PAST_TENSE, get_impact, rank_by_risk
-from foretell.model.result import PLAN_KIND, Action, Impact, ResourceChange
+from foretell.model.result import PLAN_KIND
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
 
 DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})

@@ -7,8 +7,9 @@ A column that you add here appears in every output format that shows the table.
 
 from collections.abc import Iterable
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import rank_by_risk
-from foretell.model.result import Action, ResourceChange, Status
+from foretell.model.result import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     TargetCategory,

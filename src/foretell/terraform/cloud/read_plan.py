@@ -12,17 +12,10 @@ from typing import Any, Final
 import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
-from foretell.model.result import (
-    PLAN_KIND,
-    Action,
-    Done,
-    KindResult,
-    Outcome,
-    Phase,
-    ResourceChange,
-)
+from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome, Phase
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns

@@ -6,8 +6,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from typing import Final
 
 from foretell.errors import InvalidRequest
+from foretell.model.change import READ_DURING_APPLY, Action, Impact, ResourceChange
 from foretell.model.impact import RANKS, describe_outliers, determine_impact
-from foretell.model.result import READ_DURING_APPLY, Action, Impact, ResourceChange
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     SENSITIVITY_NOTE,

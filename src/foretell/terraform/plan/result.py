@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
 from foretell.model.finding import sort_findings
@@ -13,11 +14,9 @@ from foretell.model.impact import assess_change, raise_impact
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import (
     PLAN_KIND,
-    Action,
     ChangeValues,
     KindResult,
     PolicySides,
-    ResourceChange,
     Unmasked,
     abbreviate_plan_hashes,
 )

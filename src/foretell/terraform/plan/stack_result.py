@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import assess_change
-from foretell.model.result import PLAN_KIND, Action, ChangeValues, KindResult, ResourceChange
+from foretell.model.result import PLAN_KIND, ChangeValues, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.model.result import Action
+from foretell.model.change import Action
 from tests.support.argocd.harness import (
     ArgoCdHarness,
     chart,

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.model.result import Action
+from foretell.model.change import Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
 from tests.support.argocd.harness import (
     TOKEN,

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from foretell.model.result import format_object_title
+from foretell.model.change import format_object_title
 from tests.real.kubernetes.conformance.scenario import KINDS, LABEL, Json
 from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.waiting import TIMEOUT

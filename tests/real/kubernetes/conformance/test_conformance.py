@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+from foretell.model.change import Effect, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.model.result import UNRENDERED, Effect, ResourceChange, Status
+from foretell.model.result import UNRENDERED, Status
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map

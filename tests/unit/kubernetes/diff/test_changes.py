@@ -12,8 +12,9 @@ from foretell.kubernetes.diff import (
     compare,
     make_kind_result,
 )
+from foretell.model.change import Action
 from foretell.model.digest import Key
-from foretell.model.result import Action, Kind, KindResult
+from foretell.model.result import Kind, KindResult
 from foretell.model.summary import count_changes
 from tests.support.kubernetes.manifests import (
     config_map,

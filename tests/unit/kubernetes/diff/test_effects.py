@@ -13,8 +13,8 @@ from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.change import Impact
 from foretell.model.impact import is_destructive
-from foretell.model.result import Impact
 from foretell.model.summary import count_changes, describe_counts
 from tests.support.canary import assert_absent
 

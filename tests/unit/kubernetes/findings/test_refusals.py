@@ -10,8 +10,9 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
+from foretell.model.change import Action, ResourceChange
 from foretell.model.finding import Finding, Severity
-from foretell.model.result import Action, ChangeValues, ResourceChange, Unmasked
+from foretell.model.result import ChangeValues, Unmasked
 from tests.support.kubernetes.findings import find, make, service, summarize
 
 

@@ -8,7 +8,8 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent import DiffConfig, Manifests, compare_target
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
-from foretell.model.result import Done, Impact, KindResult
+from foretell.model.change import Impact
+from foretell.model.result import Done, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 CRD = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"

@@ -41,8 +41,9 @@ from foretell.kubernetes.argocd.server.temporary_application import MERGE_BASE
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext
-from foretell.model.result import Action, Done, KindResult, ResourceChange, Unsupported
+from foretell.model.result import Done, KindResult, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer

@@ -38,7 +38,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
-from foretell.model.result import Action, ResourceChange
+from foretell.model.change import Action, ResourceChange
 from foretell.text.nested import find_strings, get_field, get_map, get_maps, is_equal
 
 NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange

@@ -11,11 +11,12 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import (
     qualify_kind,
 )
-from foretell.model.result import ResourceChange, Status
+from foretell.model.result import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.application_names import is_stack

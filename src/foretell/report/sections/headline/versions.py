@@ -11,11 +11,11 @@ the *destinations* (clusters or environments) that get the version, and mentions
 
 from collections.abc import Mapping, Sequence
 
+from foretell.model.change import ResourceChange
 from foretell.model.impact import (
     MINOR_RANK,
     rank_by_risk,
 )
-from foretell.model.result import ResourceChange
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.applications import ApplicationChange
