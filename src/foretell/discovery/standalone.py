@@ -35,8 +35,8 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.files import HEAD, RepositoryFiles
 from foretell.model.diagnostic import make_suggestion
+from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
-from foretell.model.result import SourceUse
 from foretell.reasons import Reason
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names

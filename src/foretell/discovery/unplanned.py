@@ -32,7 +32,7 @@ from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, is_within
 from foretell.model.diagnostic import AssumptionKind, make_suggestion
-from foretell.model.result import SourceUse
+from foretell.model.evidence import SourceUse
 from foretell.text.paths import join
 
 _NOT_DEPLOYED: AppEntry = []

@@ -11,6 +11,7 @@ from foretell.errors import MachineFailure
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
+from foretell.model.evidence import NO_EVIDENCE, Evidence, SourceUse
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.names import TargetNames
 from foretell.model.override import PlanOverride
@@ -22,16 +23,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import (
-    NO_EVIDENCE,
-    VALUES,
-    Evidence,
-    Kind,
-    KindChanges,
-    KindResult,
-    SourceUse,
-    Status,
-)
+from foretell.model.result import VALUES, Kind, KindChanges, KindResult, Status
 from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"

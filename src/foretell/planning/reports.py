@@ -3,8 +3,8 @@
 from collections.abc import Sequence, Set
 from dataclasses import replace
 
+from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.result import SourceUse
 from foretell.model.rollup import (
     TargetRollup,
     arrange_targets,

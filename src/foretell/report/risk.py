@@ -20,9 +20,9 @@ from collections.abc import Sequence
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.diagnostic import is_unknown
+from foretell.model.evidence import RemoteChange
 from foretell.model.finding import Check, Finding, is_preexisting_limit
 from foretell.model.impact import changes_image
-from foretell.model.result import RemoteChange
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
 from foretell.model.versions import NewVersions, is_version

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Protocol
 
-from foretell.model.result import Phase
+from foretell.model.evidence import Phase
 
 
 class Clock(Protocol):

@@ -13,6 +13,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.evidence import Evidence
 from foretell.model.inventory import Deployment
 from foretell.model.plan import (
     AgentId,
@@ -29,7 +30,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Evidence, Kind, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

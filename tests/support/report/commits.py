@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.evidence import Evidence
 from foretell.model.impact import assess_change
-from foretell.model.result import Evidence
 from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict

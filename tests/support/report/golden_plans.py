@@ -10,6 +10,7 @@ import yaml
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.evidence import Evidence
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -22,7 +23,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Evidence, Kind, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import (
     PlanReport,

@@ -12,6 +12,7 @@ from uuid import UUID
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.evidence import Evidence, Phase
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
     AgentId,
@@ -25,7 +26,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Evidence, Kind, Phase, Status
+from foretell.model.result import Kind, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, PushChanges, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -11,6 +11,7 @@ from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, St
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, Checkout, DispatchContext, SideBuilder, Version
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import Phase, RemoteChange, SourceUse
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -32,15 +33,7 @@ from foretell.model.plan import (
     TargetId,
     WorkspaceId,
 )
-from foretell.model.result import (
-    Done,
-    Kind,
-    KindResult,
-    Phase,
-    PolicySides,
-    RemoteChange,
-    SourceUse,
-)
+from foretell.model.result import Done, Kind, KindResult, PolicySides
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason

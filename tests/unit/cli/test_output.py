@@ -10,6 +10,7 @@ from foretell.cli.output import write_report, write_stored_plan
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import AgentRef
+from foretell.model.evidence import Evidence
 from foretell.model.plan import (
     AgentId,
     EnvironmentId,
@@ -19,7 +20,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Evidence, Kind, KindResult, Status
+from foretell.model.result import Kind, KindResult, Status
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from tests.support.kubernetes.manifests import config_map, diff

@@ -12,10 +12,11 @@ from foretell.kubernetes.findings.cluster import Address
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import assess_change
 from foretell.model.plan import TargetId
-from foretell.model.result import Evidence, Status
+from foretell.model.result import Status
 from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.evidence import Evidence
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Evidence
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import (
     TargetCategory,

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from foretell.model.diagnostic import (
     make_suggestion,
 )
-from foretell.model.result import SourceUse
+from foretell.model.evidence import SourceUse
 from foretell.model.revision import is_pinned
 from foretell.text.wording import join_names
 

@@ -43,6 +43,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_inpu
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
+from foretell.model.evidence import compare_remotes
 from foretell.model.result import (
     UNRENDERED,
     ChangeValues,
@@ -50,7 +51,6 @@ from foretell.model.result import (
     KindResult,
     ObjectVariant,
     Unmasked,
-    compare_remotes,
 )
 from foretell.model.rollup import aggregate_has_changes
 from foretell.reasons import Reason

@@ -35,7 +35,7 @@ from foretell.kubernetes.sources.specs import (
     find_placeholders,
 )
 from foretell.model.diagnostic import Diagnostic, make_suggestion
-from foretell.model.result import compare_remotes
+from foretell.model.evidence import compare_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_with_and

@@ -16,7 +16,7 @@ from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderProblem
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import RemoteVersion
+from foretell.model.evidence import RemoteVersion
 
 DeployerKey = tuple[str, str]
 """The cluster of a deployer's objects, and the deployer's title."""

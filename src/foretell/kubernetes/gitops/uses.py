@@ -24,7 +24,7 @@ from foretell.kubernetes.sources.specs import (
     RenderProblem,
 )
 from foretell.model.diagnostic import Diagnostic, is_unknown
-from foretell.model.result import SourceUse
+from foretell.model.evidence import SourceUse
 from foretell.system.reads import Changes
 from foretell.text.nested import find_maps, get_field
 

@@ -10,7 +10,7 @@ from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Placeholder, RenderProblem
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import RemoteVersion
+from foretell.model.evidence import RemoteVersion
 from foretell.text.yaml import dump
 
 

@@ -12,7 +12,7 @@ from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.diagnostic import make_suggestion
-from foretell.model.result import RemoteVersion
+from foretell.model.evidence import RemoteVersion
 from foretell.model.revision import is_pinned
 from foretell.reasons import Reason
 from foretell.system.tree import join_without_links

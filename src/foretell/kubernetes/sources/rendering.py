@@ -50,8 +50,8 @@ from foretell.kubernetes.sources.specs import (
 from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
+from foretell.model.evidence import RemoteVersion
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
-from foretell.model.result import RemoteVersion
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache

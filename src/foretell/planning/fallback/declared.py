@@ -21,7 +21,7 @@ from foretell.discovery.references import simplify
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
-from foretell.model.result import SourceUse
+from foretell.model.evidence import SourceUse
 from foretell.model.rollup import (
     TargetRollup,
 )

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 
 from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.result import SourceUse
 from foretell.model.rollup import (
     TargetRollup,
     detach_application,

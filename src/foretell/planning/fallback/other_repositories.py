@@ -10,7 +10,7 @@ other URL is taken to be a different repository.
 
 from collections.abc import Sequence
 
-from foretell.model.result import SourceUse
+from foretell.model.evidence import SourceUse
 from foretell.model.rollup import TargetRollup
 from foretell.planning.fallback.draft import (
     DraftReport,

@@ -26,8 +26,8 @@ from foretell.engine.outcomes.source_notes import confirm_sources, describe_sour
 from foretell.engine.store.rows import PlanInputs
 from foretell.model.commit import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
+from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.result import SourceUse
 from foretell.model.rollup import (
     ASSUMED,
     TargetRollup,

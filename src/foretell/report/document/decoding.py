@@ -13,6 +13,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import Evidence
 from foretell.model.override import NOT_OVERRIDABLE
 from foretell.model.plan import (
     CommitRef,
@@ -23,7 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Evidence, Kind
+from foretell.model.result import Kind
 from foretell.model.revision import ComparedRevisions
 from foretell.model.rollup import (
     InvocationState,

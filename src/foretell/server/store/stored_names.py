@@ -18,9 +18,9 @@ from foretell.engine.store.rows import RepositoryRecord
 from foretell.model.change import ResourceChange
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Assumption, Diagnostic
+from foretell.model.evidence import Evidence, SourceUse
 from foretell.model.finding import Finding
 from foretell.model.names import TargetNames
-from foretell.model.result import Evidence, SourceUse
 from foretell.reasons import Reason
 
 STORED_KEYS: Final[Mapping[type, Mapping[str, str]]] = {

@@ -15,7 +15,8 @@ from foretell.errors import AgentError, AgentRejected, AgentUnavailable, Invalid
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
-from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome, Phase
+from foretell.model.evidence import Phase
+from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome
 from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns

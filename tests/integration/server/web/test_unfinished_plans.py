@@ -11,7 +11,7 @@ from foretell.cli.output import write_stored_plan
 from foretell.engine.steps.report import report as report_plan
 from foretell.engine.steps.submit import cancel
 from foretell.model.commit import CommitReport
-from foretell.model.result import Evidence
+from foretell.model.evidence import Evidence
 from foretell.report.document.schema import DiffMode
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query

@@ -15,9 +15,10 @@ from msgspec import Struct
 from foretell.errors import InvalidRequest
 from foretell.model.change import ResourceChange
 from foretell.model.context import Deployed, DispatchContext, Side
+from foretell.model.evidence import Phase
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Policy, Resource
 from foretell.model.plan import JsonObject, PlanRequest
-from foretell.model.result import Phase, PolicySides
+from foretell.model.result import PolicySides
 from foretell.model.verdict import Verdict
 from foretell.server.store.codec import (
     decode,

@@ -11,10 +11,11 @@ from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.rows import ObservedTarget, RepositoryRecord, UserIdentity
 from foretell.model.change import ResourceChange
 from foretell.model.context import Deployed, DispatchContext
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.inventory import Guesses, Inventory
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Evidence, PolicySides
+from foretell.model.result import PolicySides
 from foretell.model.summary import PlannedCommit, PushChanges
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
