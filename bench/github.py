@@ -27,6 +27,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -39,7 +40,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.report.changes.change_groups import group_by_changes

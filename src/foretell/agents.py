@@ -16,8 +16,9 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding, Severity
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Leftovers, Outcome, Pending, Unsupported
+from foretell.model.result import Done, Kind, KindResult, Outcome, Pending, Unsupported
 from foretell.reasons import Reason
 from foretell.system.output import tail
 from foretell.system.process import Limits, ProcessError, run

@@ -31,6 +31,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.inventory import AgentSpec, Policy
+from foretell.model.invocation import Invocation
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     InvocationId,
@@ -42,7 +43,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Done, Invocation, KindResult
+from foretell.model.result import Done, KindResult
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, make_report
 from foretell.model.verdict import Verdict

@@ -13,6 +13,7 @@ from foretell.model.context import AgentRef
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.evidence import NO_EVIDENCE, Evidence, SourceUse
 from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.invocation import Status
 from foretell.model.names import TargetNames
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
@@ -23,7 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import VALUES, Kind, KindChanges, KindResult, Status
+from foretell.model.result import VALUES, Kind, KindChanges, KindResult
 from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"

@@ -10,9 +10,9 @@ from itertools import groupby
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.digest import digest
+from foretell.model.invocation import Status
 from foretell.model.override import list_overriders
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
-from foretell.model.result import Status
 from foretell.model.revision import is_same_commit
 from foretell.model.rollup import ASSUMED, ResultState, TargetRollup
 from foretell.model.target import is_target_list

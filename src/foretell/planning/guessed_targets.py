@@ -9,7 +9,7 @@ from collections.abc import Sequence, Set
 
 from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import (
     TargetRollup,
 )

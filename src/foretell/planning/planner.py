@@ -11,8 +11,9 @@ from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.store.rows import PlanInputs
 from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
+from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
-from foretell.model.result import Invocation, KindResult
+from foretell.model.result import KindResult
 from foretell.model.summary import PlanReport
 from foretell.system.sandbox import Isolation
 

@@ -22,8 +22,8 @@ from foretell.model.change import Action
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange

@@ -10,8 +10,9 @@ from typing import Any
 
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, ResultId, TargetId
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import (
     InvocationState,
     ResultState,

@@ -22,7 +22,7 @@ from functools import cached_property
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.impact import is_destructive
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import describe_changes
 from foretell.report.changes.applications import list_applications

@@ -16,8 +16,8 @@ from foretell.engine.agent.registry import GROUP
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import FinalStatus
 from foretell.errors import Forbidden, ForetellError, NotFound, RateLimited, Unavailable
+from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, Plan, PlanId, PlanReason, PlanStatus
-from foretell.model.result import Status
 from foretell.system.settings.agents import find_entry_points
 from foretell.text.wording import shorten
 

@@ -6,8 +6,9 @@ from datetime import timedelta
 
 from foretell.engine.agent.interface import Agent
 from foretell.model.context import DispatchContext
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Leftovers, Outcome
+from foretell.model.result import Done, Kind, KindResult, Outcome
 
 PlanFunction = Callable[[DispatchContext, JsonObject | None], Awaitable[Outcome]]
 ScriptEntry = Outcome | Exception | PlanFunction

@@ -6,8 +6,9 @@ import pytest
 
 from foretell.engine.steps.override import OverrideRequest, Person, override
 from foretell.engine.store.rows import Step
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Done, Status
+from foretell.model.result import Done
 from foretell.model.summary import PlanReport, describe_changes
 from foretell.model.target import PART_OF
 from foretell.model.verdict import Verdict, VerdictStatus

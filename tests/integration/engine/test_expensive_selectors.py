@@ -15,8 +15,8 @@ from foretell.inventory.repository import make_repository
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.inventory import Variable, VariableValue
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest, PlanStatus
-from foretell.model.result import Status
 from foretell.model.target import explain_no_targets
 from foretell.model.verdict import VerdictStatus
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox

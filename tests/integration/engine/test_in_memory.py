@@ -18,6 +18,7 @@ from foretell.model.inventory import (
     PolicyRule,
     Resource,
 )
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     EnvironmentId,
@@ -26,15 +27,7 @@ from foretell.model.plan import (
     PlanStatus,
     ResourceId,
 )
-from foretell.model.result import (
-    Done,
-    KindChanges,
-    KindResult,
-    Outcome,
-    Pending,
-    Status,
-    Unsupported,
-)
+from foretell.model.result import Done, KindChanges, KindResult, Outcome, Pending, Unsupported
 from foretell.model.rollup import InvocationState, ResultState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict

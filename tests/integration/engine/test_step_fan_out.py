@@ -18,6 +18,7 @@ from foretell.model.inventory import (
     Variable,
     VariableValue,
 )
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     DeploymentId,
@@ -26,7 +27,6 @@ from foretell.model.plan import (
     PlanRequest,
     PlanStatus,
 )
-from foretell.model.result import Status
 from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, format_summary_line
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent

@@ -9,8 +9,9 @@ import pytest
 from foretell.engine.store.rows import Step
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.model.context import DispatchContext
+from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanStatus
-from foretell.model.result import Done, Outcome, Pending, Status, Unsupported
+from foretell.model.result import Done, Outcome, Pending, Unsupported
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.support.engine.fakes import FakeAgents

@@ -10,8 +10,8 @@ from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.steps.settle import settle
 from foretell.engine.store.rows import Step
 from foretell.errors import Unavailable
+from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
-from foretell.model.result import Status
 from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.system.clock import SystemClock

@@ -7,8 +7,9 @@ from foretell.engine.store.rows import Step
 from foretell.errors import AgentUnavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec
+from foretell.model.invocation import Leftovers, Status
 from foretell.model.plan import AgentId, PlanId, PlanReason, PlanStatus
-from foretell.model.result import Leftovers, Pending, Status
+from foretell.model.result import Pending
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

@@ -9,8 +9,8 @@ import pytest
 
 from foretell.engine.store.rows import Step
 from foretell.model.inventory import PlanSettings
+from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus
-from foretell.model.result import Status
 from foretell.model.verdict import Rule, Verdict
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources

@@ -15,9 +15,10 @@ import structlog
 from foretell.engine.store.rows import Step
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.model.context import DispatchContext
+from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import JsonObject, Plan, PlanStatus
-from foretell.model.result import Done, Outcome, Pending, Status
+from foretell.model.result import Done, Outcome, Pending
 from foretell.model.verdict import VerdictStatus
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions

@@ -9,8 +9,8 @@ import pytest
 from foretell.errors import Unavailable
 from foretell.forges.github.auth import INSTALLATION_PERMISSIONS
 from foretell.forges.github.reporter import ReporterOptions
+from foretell.model.invocation import Status
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
-from foretell.model.result import Status
 from foretell.model.verdict import Denial
 from tests.support.forges.github_clients import SHA
 from tests.support.forges.reporter_harness import (

@@ -15,6 +15,7 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
 from foretell.model.inventory import Deployment
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -30,7 +31,7 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -11,6 +11,7 @@ import yaml
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -23,7 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import (
     PlanReport,

@@ -9,8 +9,8 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus, TargetId
-from foretell.model.result import Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues

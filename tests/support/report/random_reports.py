@@ -13,6 +13,7 @@ from uuid import UUID
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence, Phase
+from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
     AgentId,
@@ -26,7 +27,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, PushChanges, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

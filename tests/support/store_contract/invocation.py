@@ -8,9 +8,10 @@ import pytest
 
 from foretell.engine.store.rows import FinalStatus
 from foretell.errors import IllegalTransition
+from foretell.model.invocation import Status
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
-from foretell.model.result import Pending, Status
+from foretell.model.result import Pending
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 from foretell.engine.store.rows import FinalStatus, PlannedInvocation, PlannedTarget
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanId, ResultId, TargetId
-from foretell.model.result import Status
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import summarize
 from foretell.model.target import Target

@@ -9,8 +9,8 @@ import pytest
 
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import FinalStatus
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanId, PlanReason
-from foretell.model.result import Status
 from tests.support.store_contract.harness import NOW, UNCHANGED, StoreHarness, StoreTests
 from tests.support.waiting import TIMEOUT
 

@@ -11,6 +11,7 @@ from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     EnvironmentId,
@@ -20,7 +21,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, KindResult, Status
+from foretell.model.result import Kind, KindResult
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from tests.support.kubernetes.manifests import config_map, diff

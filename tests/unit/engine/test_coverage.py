@@ -15,8 +15,8 @@ from foretell.inventory.load import parse_inventory
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
+from foretell.model.invocation import Status
 from foretell.model.plan import AgentId
-from foretell.model.result import Status
 from foretell.model.rollup import InvocationState
 from foretell.text.paths import list_parents
 from tests.support.report.golden_plans import (

@@ -22,6 +22,7 @@ from foretell.model.inventory import (
     PolicyRule,
     Resource,
 )
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     DeploymentId,
@@ -30,7 +31,7 @@ from foretell.model.plan import (
     PlanRequest,
     ResourceId,
 )
-from foretell.model.result import Outcome, Pending, Status
+from foretell.model.result import Outcome, Pending
 from foretell.model.summary import choose_exit_code
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock

@@ -12,8 +12,8 @@ from foretell.forges.gitlab.client import Gitlab, GitlabIssues
 from foretell.forges.issue import Issues, sync_drift_issue
 from foretell.model.commit import CommitReport
 from foretell.model.drift import DriftReport, DriftStatus
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
-from foretell.model.result import Status
 from foretell.model.rollup import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.system.http import HttpClient, HttpOptions

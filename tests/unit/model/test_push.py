@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import (
     PlannedCommit,

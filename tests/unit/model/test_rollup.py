@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.result import Status
 from foretell.model.rollup import (
     ResultState,
     aggregate_agent,

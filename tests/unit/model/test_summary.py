@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from foretell.inventory.selectors import compile_selector
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
     AgentId,
@@ -24,7 +25,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import (
     InvocationState,
     ResultState,

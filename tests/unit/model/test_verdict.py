@@ -10,9 +10,10 @@ from hypothesis import strategies as st
 
 from foretell.model.context import AgentRef, DispatchContext, Side, Version
 from foretell.model.inventory import Policy, PolicyRule
+from foretell.model.invocation import Invocation
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanStatus, TargetId, WorkspaceId
-from foretell.model.result import Invocation, Kind, KindResult, find_kind_problem
+from foretell.model.result import Kind, KindResult, find_kind_problem
 from foretell.model.verdict import (
     RESERVED_INPUT_KEYS,
     Denial,

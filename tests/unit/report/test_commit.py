@@ -12,8 +12,8 @@ from foretell.cli.output import write_report, write_stored_plan
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.evidence import Evidence
+from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
-from foretell.model.result import Status
 from foretell.model.rollup import ResultState
 from foretell.model.summary import Conclusion, format_target_name
 from foretell.report.changes.change_groups import group_by_changes

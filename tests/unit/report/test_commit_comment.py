@@ -15,8 +15,8 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import assess_change
+from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.result import Status
 from foretell.model.rollup import ASSUMED, TargetState
 from foretell.model.summary import PlanReport
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings

@@ -7,6 +7,7 @@ import pytest
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
     EnvironmentId,
@@ -15,7 +16,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
 from foretell.model.summary import PlanReport
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.model.context import AgentRef
+from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanStatus
-from foretell.model.result import Status
 from foretell.model.rollup import InvocationState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -13,8 +13,9 @@ from foretell.engine.coverage.lines import locate_findings
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
 from foretell.model.finding import Finding, Severity
+from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import ResultState, TargetState
 from foretell.model.summary import Conclusion, PlanReport
 from foretell.model.verdict import evaluate_findings

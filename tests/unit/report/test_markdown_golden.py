@@ -12,7 +12,7 @@ import pytest
 from markdown_it import MarkdownIt
 
 from foretell.model.change import Action
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import describe_changes, format_summary_line, summarize
 from foretell.report.changes.change_groups import group_by_changes

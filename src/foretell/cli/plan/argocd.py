@@ -30,8 +30,8 @@ from foretell.kubernetes.argocd.server.discovery import (
 )
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Deployment, Inventory
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Status
 from foretell.model.rollup import TargetState, aggregate_targets
 from foretell.model.summary import PlanReport, summarize
 from foretell.planning.planner import Planner

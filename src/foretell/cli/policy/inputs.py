@@ -13,8 +13,8 @@ import typer
 from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.errors import Conflict, InvalidRequest
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanId
-from foretell.model.result import Invocation, Status
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.model.summary import PlanReport, format_target_name
 from foretell.model.verdict import Rule, VerdictStatus

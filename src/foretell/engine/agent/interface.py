@@ -18,8 +18,9 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import TYPES_WITHOUT_PLAN
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Leftovers, Outcome
+from foretell.model.result import Done, Outcome
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock

@@ -32,8 +32,8 @@ from foretell.engine.coverage.readers import ReaderIndex, TargetReader
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.result import Status
 from foretell.model.summary import PlanReport
 from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes

@@ -23,7 +23,8 @@ from foretell.model.diagnostic import (
     is_unknown,
 )
 from foretell.model.finding import Check, Finding, Severity, sort_findings
-from foretell.model.result import Done, Kind, KindResult, Status
+from foretell.model.invocation import Status
+from foretell.model.result import Done, Kind, KindResult
 from foretell.model.rollup import CRASH_REASONS
 from foretell.reasons import Reason
 

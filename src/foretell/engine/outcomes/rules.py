@@ -20,8 +20,9 @@ from foretell.errors import ForetellError
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity
 from foretell.model.inventory import Policy
+from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult, Status
+from foretell.model.result import Done, KindResult
 from foretell.model.verdict import (
     Denial,
     Rule,

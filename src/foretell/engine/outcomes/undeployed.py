@@ -23,8 +23,9 @@ from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.finding import Severity
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.result import UNRENDERED, Done, Invocation, KindResult, Status
+from foretell.model.result import UNRENDERED, Done, KindResult
 from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log

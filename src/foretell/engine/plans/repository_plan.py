@@ -17,8 +17,8 @@ from typing import Protocol
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.model.commit import CommitReport
+from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, Plan, PlanStatus
-from foretell.model.result import Invocation
 from foretell.model.summary import PlanReport, summarize
 from foretell.report.risk import assess_risk
 

@@ -21,8 +21,9 @@ from foretell.engine.store.rows import FinalStatus, PlannedApplication, PlannedT
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest
+from foretell.model.invocation import Status
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, TargetId
-from foretell.model.result import Done, Status
+from foretell.model.result import Done
 from foretell.model.rollup import InvocationState, TargetState, aggregate_target
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 

@@ -26,8 +26,9 @@ from foretell.engine.store.rows import FinalStatus, Job, Step
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
-from foretell.model.result import Done, Invocation, Pending, Status, Unsupported, find_kind_problem
+from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.verdict import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log

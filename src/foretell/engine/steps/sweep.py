@@ -12,8 +12,8 @@ from foretell.engine.store.interface import Store, Tx
 from foretell.errors import ForetellError
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, PlanReason
-from foretell.model.result import Leftovers
 from foretell.system.clock import Clock
 
 DEFAULT_PLAN_TTL = timedelta(minutes=10)

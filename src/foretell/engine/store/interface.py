@@ -39,6 +39,7 @@ from foretell.model.inventory import (
     InventoryKind,
     Policy,
 )
+from foretell.model.invocation import Invocation, Status
 from foretell.model.limits import PlanUsage
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
@@ -52,13 +53,7 @@ from foretell.model.plan import (
     TargetId,
     WorkspaceId,
 )
-from foretell.model.result import (
-    Done,
-    Invocation,
-    KindResult,
-    Pending,
-    Status,
-)
+from foretell.model.result import Done, KindResult, Pending
 from foretell.model.rollup import TargetState
 from foretell.model.summary import PlannedCommit, PlanReport, PushChanges
 from foretell.model.verdict import Verdict

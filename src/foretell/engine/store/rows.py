@@ -24,6 +24,7 @@ from foretell.model.inventory import (
     Inventory,
     RepositorySettings,
 )
+from foretell.model.invocation import Status
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
     DeploymentId,
@@ -36,7 +37,7 @@ from foretell.model.plan import (
     TargetId,
     WorkspaceId,
 )
-from foretell.model.result import Done, Status
+from foretell.model.result import Done
 from foretell.model.roles import Role
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict

@@ -26,8 +26,8 @@ from foretell.model.context import (
     make_version,
 )
 from foretell.model.inventory import AgentSpec, Inventory
+from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, Plan, PlanRequest, TargetId
-from foretell.model.result import Status
 from foretell.model.target import (
     PART_OF,
     AgentPair,

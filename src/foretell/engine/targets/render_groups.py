@@ -12,7 +12,7 @@ from typing import Any
 from foretell.engine.agent.interface import Agents
 from foretell.engine.store.rows import Job, PlannedTarget, Step
 from foretell.model.context import Side
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 
 MAX_GROUP_SIZE = 250
 """Each target also needs its own rules and results. For more targets, another render pays off."""

@@ -2,8 +2,9 @@
 
 from foretell.kubernetes.diff import Comparison
 from foretell.model.finding import Finding
+from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.result import Kind, Status
+from foretell.model.result import Kind
 from foretell.model.rollup import (
     ResultState,
 )

@@ -6,7 +6,8 @@ of its results, findings and policy verdicts.
 
 from foretell.model import diagnostic
 from foretell.model.finding import Check
-from foretell.model.result import UNRENDERED, Status
+from foretell.model.invocation import Status
+from foretell.model.result import UNRENDERED
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.reasons import Reason

@@ -15,13 +15,14 @@ from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import describe_change, get_impact
+from foretell.model.invocation import Status
 from foretell.model.plan import (
     CommitRef,
     Plan,
     PlanStatus,
     ResultId,
 )
-from foretell.model.result import KindResult, Status
+from foretell.model.result import KindResult
 from foretell.model.rollup import (
     AgentRollup,
     ResultState,

@@ -26,12 +26,12 @@ from foretell.model.commit import Coverage, Risk
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Phase
 from foretell.model.finding import Finding
+from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
     PlanReason,
     PlanStatus,
 )
-from foretell.model.result import Status
 from foretell.model.revision import Baseline
 from foretell.model.summary import (
     Conclusion,

@@ -15,7 +15,7 @@ Limits and budgets are in characters.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import AgentRollup, ResultState, TargetRollup
 from foretell.model.summary import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup

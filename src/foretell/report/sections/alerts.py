@@ -16,7 +16,8 @@ from collections.abc import Container, Iterator, Sequence
 from foretell.model.commit import ChangedFile
 from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagnostics
 from foretell.model.finding import Severity
-from foretell.model.result import Status, join_notes
+from foretell.model.invocation import Status
+from foretell.model.result import join_notes
 from foretell.model.rollup import InvocationState, TargetRollup
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import rank_by_risk
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     TargetCategory,

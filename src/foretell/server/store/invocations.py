@@ -14,8 +14,9 @@ from foretell.engine.store.rows import (
 )
 from foretell.errors import IllegalTransition
 from foretell.model.context import DispatchContext
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
-from foretell.model.result import Done, Invocation, KindResult, Pending, Status
+from foretell.model.result import Done, KindResult, Pending
 from foretell.model.rollup import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation

@@ -12,8 +12,9 @@ from foretell.model.context import AgentRef, DispatchContext, Side
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.inventory import Guesses
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus
-from foretell.model.result import Invocation, Kind, KindResult, PolicySides, Status
+from foretell.model.result import Kind, KindResult, PolicySides
 from foretell.model.roles import Role
 from foretell.model.rollup import InvocationState, ResultState, TargetRollup, TargetState
 from foretell.model.summary import PlanReport, PushChanges, make_report

@@ -12,8 +12,9 @@ from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import digest, digest_with_key
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Leftovers, Outcome, Unsupported
+from foretell.model.result import Done, Outcome, Unsupported
 from foretell.system.network import Network
 from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files

@@ -14,15 +14,9 @@ from foretell.inventory.validation import FieldError
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES, Key
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import (
-    PLAN_KIND,
-    Done,
-    KindResult,
-    Leftovers,
-    Outcome,
-    Unsupported,
-)
+from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome, Unsupported
 from foretell.model.revision import ComparedRevisions
 from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason

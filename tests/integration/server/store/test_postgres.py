@@ -15,8 +15,9 @@ from hypothesis import strategies as st
 
 from foretell.engine.store.rows import FinalStatus, Job, Step
 from foretell.errors import OutcomeUnknown, Unavailable
+from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Pending, Status
+from foretell.model.result import Pending
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.postgres import PostgresStore, open_store

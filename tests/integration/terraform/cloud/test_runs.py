@@ -17,8 +17,9 @@ from foretell.model.change import Action
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key
 from foretell.model.inventory import CompareSettings
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import CommitRef, PlanId
-from foretell.model.result import Done, Leftovers, Pending, Unsupported
+from foretell.model.result import Done, Pending, Unsupported
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.archive import pack

@@ -14,7 +14,8 @@ from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.model.result import UNRENDERED, Status
+from foretell.model.invocation import Status
+from foretell.model.result import UNRENDERED
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map

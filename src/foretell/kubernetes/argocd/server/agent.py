@@ -23,8 +23,9 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     sweep_server,
 )
 from foretell.model.context import DispatchContext
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Leftovers, Outcome, Pending
+from foretell.model.result import Done, Outcome, Pending
 from foretell.system.clock import PhaseTimer
 
 _POLL_TIMEOUT = timedelta(seconds=2)

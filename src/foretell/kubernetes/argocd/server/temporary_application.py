@@ -21,8 +21,8 @@ from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.kubernetes.argocd.server.client import Application, ArgoCD
 from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId
-from foretell.model.result import Leftovers
 from foretell.system.quiet import get_log
 
 CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"

@@ -16,7 +16,7 @@ from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import (
     qualify_kind,
 )
-from foretell.model.result import Status
+from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.application_names import is_stack
