@@ -16,11 +16,10 @@ from foretell.approvals.conversation import Conversation
 from foretell.approvals.records import OverrideOffer
 from foretell.forges.pipeline import PullRequestClient, retry_request
 from foretell.model.commit import CommitReport
-from foretell.model.digest import digest
+from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import TargetId
 from foretell.model.pull_request import CommentReaction, PullRequestComment, Vote
-from foretell.model.result import abbreviate_plan_hashes
 from foretell.model.roles import Role
 from foretell.model.rollup import add_overrides, aggregate_target
 from foretell.model.summary import format_target_names, summarize

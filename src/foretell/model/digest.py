@@ -147,3 +147,11 @@ def _encode_mapping_key(entry: tuple[object, object]) -> bytes:
 
 def _describe_type(value: object) -> str:
     return f"{type(value).__module__}.{type(value).__qualname__}"
+
+
+_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
+
+
+def abbreviate_plan_hashes(text: str) -> str:
+    """Cut each plan hash in untrusted text short, so that nobody takes it for an approval."""
+    return _PLAN_HASH.sub(r"\1…", text)

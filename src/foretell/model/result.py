@@ -3,7 +3,6 @@
 `Outcome` is a union type, so that the type checker finds code that doesn't handle every case.
 """
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -29,7 +28,6 @@ _CONTENTS = {
     "Namespace": "all objects in that namespace",
 }
 """What is deleted with an object of each kind, even if no file defines it."""
-_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
 
 
 PLAN_KIND = Kind("plan")
@@ -225,11 +223,6 @@ def find_kind_problem(results: Sequence[KindResult], reserved_names: frozenset[s
         if kinds.count(kind) > 1:
             return f"the agent returned two results of the kind {kind!r}"
     return None
-
-
-def abbreviate_plan_hashes(text: str) -> str:
-    """Cut each plan hash in untrusted text short, so that nobody takes it for an approval."""
-    return _PLAN_HASH.sub(r"\1…", text)
 
 
 def join_notes(notes: Iterable[str]) -> str:

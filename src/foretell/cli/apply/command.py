@@ -29,7 +29,7 @@ from foretell.cli.tfplan import (
     read_key,
 )
 from foretell.errors import InvalidRequest
-from foretell.model.result import abbreviate_plan_hashes
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
 from foretell.system.git import Checkouts
 from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings

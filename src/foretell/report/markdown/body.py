@@ -16,7 +16,7 @@ omitted parts. Limits and budgets are in characters.
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from foretell.model.result import abbreviate_plan_hashes
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import format_target_name
 from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes

@@ -10,8 +10,8 @@ CI pipelines and the webhook report on a whole commit instead, with `commit.py`.
 from collections.abc import Iterator, Sequence
 
 from foretell.model.commit import describe_failure
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
-from foretell.model.result import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import PlanReport, PushChanges, describe_unaffected, format_summary_line
 from foretell.report.changes.destinations import Destinations

@@ -17,8 +17,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Severity
-from foretell.model.result import abbreviate_plan_hashes
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.markdown.budget import join_lines_within_limit, join_paragraphs

@@ -8,18 +8,11 @@ from typing import Any, Final
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import Key
+from foretell.model.digest import Key, abbreviate_plan_hashes
 from foretell.model.finding import sort_findings
 from foretell.model.impact import assess_change, raise_impact
 from foretell.model.inventory import CompareSettings
-from foretell.model.result import (
-    PLAN_KIND,
-    ChangeValues,
-    KindResult,
-    PolicySides,
-    Unmasked,
-    abbreviate_plan_hashes,
-)
+from foretell.model.result import PLAN_KIND, ChangeValues, KindResult, PolicySides, Unmasked
 from foretell.reasons import Reason
 from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
