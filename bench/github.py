@@ -40,9 +40,10 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment

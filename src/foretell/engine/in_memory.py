@@ -43,9 +43,9 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
+from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.result import Done, KindResult
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
-from foretell.model.summary import PlanReport, make_report
 from foretell.model.verdict import Verdict
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock

@@ -7,10 +7,10 @@ from functools import cached_property
 
 from foretell.model.approvers import ApproverRule
 from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import (
     Conclusion,
-    PlanReport,
     Summary,
     choose_conclusion,
     choose_exit_code,

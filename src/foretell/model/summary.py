@@ -3,8 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from datetime import datetime
+from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import groupby
 
@@ -12,7 +11,7 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.digest import digest
 from foretell.model.invocation import Status
 from foretell.model.override import list_overriders
-from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
+from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.revision import is_same_commit
 from foretell.model.rollup import ASSUMED, ResultState, TargetRollup
 from foretell.model.target import is_target_list
@@ -133,77 +132,6 @@ class PushChanges:
     same: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class PlanReport:
-    """A plan as every output shows it. `summary` is None until the targets are known.
-
-    An empty selector selects all targets. `push` is set if an earlier commit of the pull request
-    was planned. `url` is this plan's page, if the server has a public URL. `message` is the error
-    of a failed plan, or a warning for any other plan.
-    """
-
-    id: PlanId
-    workspace: str
-    deployment_id: str
-    deployment_slug: str
-    deployment_name: str
-    tag: str
-    status: PlanStatus
-    created_at: datetime
-    expires_at: datetime
-    reason: PlanReason | None = None
-    completed_at: datetime | None = None
-    message: str = ""
-    summary: Summary | None = None
-    targets: tuple[TargetRollup, ...] = ()
-    github: CommitRef | None = None
-    environment_selector: str = ""
-    resource_selector: str = ""
-    push: PushChanges | None = None
-    url: str = ""
-
-    def __post_init__(self) -> None:
-        # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.
-        if self.status is PlanStatus.FAILED:
-            targets = (replace(rollup, is_stopped=not rollup.settled) for rollup in self.targets)
-            object.__setattr__(self, "targets", tuple(targets))
-
-
-def make_report(
-    plan: Plan,
-    workspace: str,
-    deployment: tuple[str, str],
-    targets: tuple[TargetRollup, ...],
-    push: PushChanges | None = None,
-) -> PlanReport:
-    """Return the report of `plan`. `workspace` is a slug, `deployment` a slug and a name."""
-    request = plan.request
-    slug, name = deployment
-    return PlanReport(
-        id=plan.id,
-        workspace=workspace,
-        deployment_id=plan.deployment_id,
-        deployment_slug=slug,
-        deployment_name=name,
-        tag=request.tag,
-        status=plan.status,
-        created_at=plan.created_at,
-        expires_at=plan.expires_at,
-        reason=plan.reason,
-        completed_at=plan.completed_at,
-        message=plan.message,
-        summary=summarize(targets) if plan.fanned_out_at else None,
-        targets=targets,
-        github=request.github,
-        environment_selector=request.environment_selector,
-        resource_selector=request.resource_selector,
-        push=push,
-    )
-
-
-# Counts
-
-
 def summarize(targets: Sequence[TargetRollup]) -> Summary:
     """Count a plan's targets by category, and their changes and denials."""
     categories = Counter(map(classify_target, targets))
@@ -310,9 +238,6 @@ def count_denials(verdict: Verdict) -> int:
     return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
 
 
-# Suggested selector
-
-
 def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
     """Return a selector for the targets to deploy, or None if it would be too long.
 
@@ -360,9 +285,6 @@ def build_selector(
 def _quote_cel(value: str) -> str:
     # With `ensure_ascii`, JSON would write an emoji as two surrogates, which CEL refuses.
     return json.dumps(value, ensure_ascii=False)
-
-
-# Conclusion and exit code
 
 
 def choose_conclusion(
@@ -433,9 +355,6 @@ def choose_exit_code(
     if summary.blocking:
         return 3
     return 2 if detailed and (summary.changed or summary.unknown) else 0
-
-
-# Texts for reports
 
 
 def describe_changes(target: TargetRollup) -> str:
@@ -561,9 +480,6 @@ def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
         f"{name} ({rollup.target.resource_identifier})" if name_counts[name] > 1 else name
         for name, rollup in zip(names, targets, strict=True)
     ]
-
-
-# Pushes to a pull request
 
 
 def compute_target_digests(commit: str, targets: Sequence[TargetRollup]) -> PlannedCommit:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.commit import CommitReport
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport

@@ -15,7 +15,7 @@ from foretell.engine.coverage.lines import locate_findings
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses
 from foretell.text.globs import matches_any

@@ -10,10 +10,10 @@ from collections.abc import Sequence, Set
 from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
 from foretell.model.invocation import Status
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import (
     TargetRollup,
 )
-from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, remove_targets
 from foretell.reasons import Reason

@@ -13,8 +13,8 @@ from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import KindResult
-from foretell.model.summary import PlanReport
 from foretell.system.sandbox import Isolation
 
 ProgressCallback = Callable[[str, int, int, str], None]

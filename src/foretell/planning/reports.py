@@ -5,11 +5,12 @@ from dataclasses import replace
 
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import (
     TargetRollup,
     arrange_targets,
 )
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 
 
 def list_targets(reports: Sequence[PlanReport]) -> list[TargetRollup]:

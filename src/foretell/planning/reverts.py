@@ -24,8 +24,8 @@ from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
 from foretell.system.git.changes import (

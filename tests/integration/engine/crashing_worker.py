@@ -15,8 +15,8 @@ import structlog
 
 from foretell.engine.store.reports import PostedNotice
 from foretell.model.plan import Plan
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Pending
-from foretell.model.summary import PlanReport
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.testing.scripted import CHANGED, ScriptedAgent

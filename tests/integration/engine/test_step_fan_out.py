@@ -27,7 +27,8 @@ from foretell.model.plan import (
     PlanRequest,
     PlanStatus,
 )
-from foretell.model.summary import Conclusion, PlanReport, choose_conclusion, format_summary_line
+from foretell.model.plan_report import PlanReport
+from foretell.model.summary import Conclusion, choose_conclusion, format_summary_line
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

@@ -10,8 +10,8 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.model.inventory import PolicyRule
+from foretell.model.plan_report import PlanReport
 from foretell.model.roles import Role
-from foretell.model.summary import PlanReport
 from foretell.system.http_server import serve_app
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.text.yaml import load_documents

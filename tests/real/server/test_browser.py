@@ -13,8 +13,8 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, Kind, KindResult
-from foretell.model.summary import PlanReport
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file
 from foretell.server.api.approvals import ApprovalReader

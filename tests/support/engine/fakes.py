@@ -6,7 +6,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.engine.store.reports import PostedNotice
 from foretell.errors import Problem
 from foretell.model.plan import JsonObject, Plan
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 
 

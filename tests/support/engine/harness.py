@@ -38,8 +38,8 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import InvocationState, TargetRollup
-from foretell.model.summary import PlanReport
 from foretell.policy.validator import Validator
 from foretell.server.store.postgres import open_store
 from foretell.server.worker.tasks import Tasks

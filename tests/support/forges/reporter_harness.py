@@ -31,9 +31,10 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.server.store.postgres import open_store
 from foretell.system.ids import new_id

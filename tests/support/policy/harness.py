@@ -37,9 +37,9 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, Kind, KindResult, Outcome
 from foretell.model.roles import Role
-from foretell.model.summary import PlanReport
 from foretell.policy.validator import Validator
 from foretell.report.document.decoding import read_report
 from foretell.server.api.app import create_app

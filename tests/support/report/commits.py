@@ -5,8 +5,8 @@ from dataclasses import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.evidence import Evidence
 from foretell.model.impact import assess_change
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import InvocationState, aggregate_targets
-from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict
 from tests.support.report.golden_plans import (
     UNCHANGED,

@@ -11,8 +11,9 @@ from markdown_it.token import Token
 from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus, TargetId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetState, aggregate_targets
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])

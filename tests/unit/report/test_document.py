@@ -13,8 +13,9 @@ from foretell.errors import InvalidRequest
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanStatus
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import InvocationState, aggregate_targets
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode, encode_report

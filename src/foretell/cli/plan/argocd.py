@@ -32,8 +32,9 @@ from foretell.model.commit import CommitReport
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetState, aggregate_targets
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from foretell.planning.planner import Planner
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_branch, list_changed_files, read_origin_url

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from foretell.cli.plan.local import LocalPlanOptions
     from foretell.cli.progress import ProgressCallback
     from foretell.model.commit import CommitReport
-    from foretell.model.summary import PlanReport
+    from foretell.model.plan_report import PlanReport
 
 
 class PlanMode(Enum):

@@ -20,7 +20,7 @@ from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.local import locate_inventory, make_missing_inventory_error, read_origin
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request

@@ -13,7 +13,7 @@ from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.plan import CommitRef, PlanRequest
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import plan_commit

@@ -9,7 +9,7 @@ from foretell.cli.progress import ProgressCallback
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef, PlanId
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.ids import new_id
 

@@ -34,7 +34,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.commit import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents

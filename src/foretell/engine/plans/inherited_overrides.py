@@ -23,8 +23,8 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import OverriddenDenial, OverrideRecord
 from foretell.model.digest import digest
 from foretell.model.plan import Plan
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import PlanReport
 from foretell.model.verdict import VerdictStatus
 
 _SHORT_SHA_LENGTH = 7

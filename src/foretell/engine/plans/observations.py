@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.rows import ObservedTarget, PlannedTarget
 from foretell.model.plan import Plan
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 
 
 async def save_repository_targets(tx: Tx, plan: Plan, targets: Sequence[PlannedTarget]) -> None:

@@ -19,7 +19,8 @@ from foretell.engine.store.rows import PlanInputs, RepositoryRecord
 from foretell.model.commit import CommitReport
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, Plan, PlanStatus
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.plan_report import PlanReport
+from foretell.model.summary import summarize
 from foretell.report.risk import assess_risk
 
 

@@ -16,8 +16,8 @@ from foretell.engine.store.rows import Job, OverrideRecord, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.document.encoding import encode_for_storage
 from foretell.system.clock import Clock

@@ -44,8 +44,9 @@ from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus, make_page_path
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, group_applications
-from foretell.model.summary import PlanReport, summarize
+from foretell.model.summary import summarize
 from foretell.report.markdown.check import (
     CheckContent,
     make_commit_check,

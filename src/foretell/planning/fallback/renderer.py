@@ -28,12 +28,12 @@ from foretell.model.commit import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import (
     ASSUMED,
     TargetRollup,
     select_affected,
 )
-from foretell.model.summary import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.declared import (
     DeclaredFiles,

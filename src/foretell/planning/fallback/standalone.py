@@ -9,7 +9,7 @@ from foretell.inventory.load.read import LoadedInventory, add_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.evidence import SourceUse
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
 

@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from foretell.model.change import ResourceChange
 from foretell.model.plan import ResultId
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import ResultState, TargetState, aggregate_target
-from foretell.model.summary import PlanReport
 from foretell.text.diff.unified import diff_texts
 
 ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]

@@ -24,6 +24,7 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
+from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
 from foretell.model.revision import ComparedRevisions
 from foretell.model.rollup import (
@@ -32,11 +33,7 @@ from foretell.model.rollup import (
     TargetState,
     aggregate_targets,
 )
-from foretell.model.summary import (
-    PlanReport,
-    PushChanges,
-    Summary,
-)
+from foretell.model.summary import PushChanges, Summary
 from foretell.model.verdict import Verdict
 from foretell.report.document.schema import (
     AgentDocument,

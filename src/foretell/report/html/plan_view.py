@@ -20,8 +20,9 @@ from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import PlanReport, TargetCategory, build_selector, format_target_names
+from foretell.model.summary import TargetCategory, build_selector, format_target_names
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 
 from foretell.model.commit import CommitReport, describe_failure
 from foretell.model.plan import PlanStatus
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary import (
     Conclusion,
-    PlanReport,
     Summary,
     choose_conclusion,
     describe_changes,

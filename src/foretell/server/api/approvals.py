@@ -11,7 +11,7 @@ import structlog
 from fastapi import Request
 
 from foretell.errors import ForetellError, NotFound
-from foretell.model.summary import PlanReport
+from foretell.model.plan_report import PlanReport
 from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
 from foretell.operator.client.plans import list_plans

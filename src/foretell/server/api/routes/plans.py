@@ -23,9 +23,9 @@ from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import SupportsConfigCheck
 from foretell.model.inventory import Deployment
 from foretell.model.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
+from foretell.model.plan_report import make_report
 from foretell.model.revision import require_commit
 from foretell.model.secret_reference import reject_secret_references
-from foretell.model.summary import make_report
 from foretell.policy.input import make_policy_input
 from foretell.report.document.encoding import (
     encode,

@@ -1,0 +1,76 @@
+"""The data from which every output of a plan is built."""
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
+from foretell.model.rollup import TargetRollup
+from foretell.model.summary import PushChanges, Summary, summarize
+
+
+@dataclass(frozen=True, slots=True)
+class PlanReport:
+    """A plan as every output shows it. `summary` is None until the targets are known.
+
+    An empty selector selects all targets. `push` is set if an earlier commit of the pull request
+    was planned. `url` is this plan's page, if the server has a public URL. `message` is the error
+    of a failed plan, or a warning for any other plan.
+    """
+
+    id: PlanId
+    workspace: str
+    deployment_id: str
+    deployment_slug: str
+    deployment_name: str
+    tag: str
+    status: PlanStatus
+    created_at: datetime
+    expires_at: datetime
+    reason: PlanReason | None = None
+    completed_at: datetime | None = None
+    message: str = ""
+    summary: Summary | None = None
+    targets: tuple[TargetRollup, ...] = ()
+    github: CommitRef | None = None
+    environment_selector: str = ""
+    resource_selector: str = ""
+    push: PushChanges | None = None
+    url: str = ""
+
+    def __post_init__(self) -> None:
+        # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.
+        if self.status is PlanStatus.FAILED:
+            targets = (replace(rollup, is_stopped=not rollup.settled) for rollup in self.targets)
+            object.__setattr__(self, "targets", tuple(targets))
+
+
+def make_report(
+    plan: Plan,
+    workspace: str,
+    deployment: tuple[str, str],
+    targets: tuple[TargetRollup, ...],
+    push: PushChanges | None = None,
+) -> PlanReport:
+    """Return the report of `plan`. `workspace` is a slug, `deployment` a slug and a name."""
+    request = plan.request
+    slug, name = deployment
+    return PlanReport(
+        id=plan.id,
+        workspace=workspace,
+        deployment_id=plan.deployment_id,
+        deployment_slug=slug,
+        deployment_name=name,
+        tag=request.tag,
+        status=plan.status,
+        created_at=plan.created_at,
+        expires_at=plan.expires_at,
+        reason=plan.reason,
+        completed_at=plan.completed_at,
+        message=plan.message,
+        summary=summarize(targets) if plan.fanned_out_at else None,
+        targets=targets,
+        github=request.github,
+        environment_selector=request.environment_selector,
+        resource_selector=request.resource_selector,
+        push=push,
+    )
