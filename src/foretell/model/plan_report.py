@@ -4,8 +4,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
+from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import PushChanges, Summary, summarize
+from foretell.model.summary import Summary, summarize
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,9 +25,10 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.plan_report import PlanReport
+from foretell.model.push import PushChanges, compare_commits, compute_target_digests
 from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
-from foretell.model.summary import PushChanges, compare_commits, compute_target_digests, summarize
+from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import diff_texts

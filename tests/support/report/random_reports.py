@@ -28,9 +28,10 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.plan_report import PlanReport
+from foretell.model.push import PushChanges
 from foretell.model.result import Kind
 from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
-from foretell.model.summary import PushChanges, summarize
+from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 
 HOSTILE_TEXTS = (

@@ -11,7 +11,7 @@ from foretell.errors import Conflict, IllegalTransition, NotFound
 from foretell.model.context import Deployed, Version
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key
-from foretell.model.summary import PlannedCommit, PushChanges
+from foretell.model.push import PlannedCommit, PushChanges
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     MINUTE,

@@ -7,14 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetState, aggregate_targets
-from foretell.model.summary import (
+from foretell.model.push import (
     PlannedCommit,
     PushChanges,
     compare_commits,
     compute_target_digests,
     update_commit_history,
 )
+from foretell.model.rollup import TargetState, aggregate_targets
 from tests.support.report.random_reports import RandomValues
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40

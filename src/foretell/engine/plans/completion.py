@@ -13,7 +13,7 @@ from foretell.engine.store.rows import Job, Step
 from foretell.errors import Unavailable
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.model.plan_report import PlanReport
-from foretell.model.summary import (
+from foretell.model.push import (
     PushChanges,
     compare_commits,
     compute_target_digests,

@@ -25,6 +25,7 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.plan_report import PlanReport
+from foretell.model.push import PushChanges
 from foretell.model.result import Kind
 from foretell.model.revision import ComparedRevisions
 from foretell.model.rollup import (
@@ -33,7 +34,7 @@ from foretell.model.rollup import (
     TargetState,
     aggregate_targets,
 )
-from foretell.model.summary import PushChanges, Summary
+from foretell.model.summary import Summary
 from foretell.model.verdict import Verdict
 from foretell.report.document.schema import (
     AgentDocument,

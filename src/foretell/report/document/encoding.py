@@ -23,13 +23,14 @@ from foretell.model.plan import (
     ResultId,
 )
 from foretell.model.plan_report import PlanReport
+from foretell.model.push import PushChanges
 from foretell.model.result import KindResult
 from foretell.model.rollup import (
     AgentRollup,
     ResultState,
     TargetRollup,
 )
-from foretell.model.summary import PushChanges, Summary
+from foretell.model.summary import Summary
 from foretell.model.verdict import Verdict
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, group_by_changes
 from foretell.report.changes.counts import count_images

@@ -27,6 +27,7 @@ from foretell.model.plan import (
     make_supersede_key,
 )
 from foretell.model.plan_report import PlanReport
+from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.rollup import (
     TargetState,
     add_overrides,
@@ -34,7 +35,6 @@ from foretell.model.rollup import (
     aggregate_targets,
     arrange_targets,
 )
-from foretell.model.summary import PlannedCommit, PushChanges
 from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load

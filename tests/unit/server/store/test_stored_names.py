@@ -15,8 +15,8 @@ from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.inventory import Guesses, Inventory
 from foretell.model.plan import PlanRequest
+from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.result import PolicySides
-from foretell.model.summary import PlannedCommit, PushChanges
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.server.store.codec import decode, dump
