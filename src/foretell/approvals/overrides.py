@@ -22,7 +22,8 @@ from foretell.model.plan import TargetId
 from foretell.model.pull_request import CommentReaction, PullRequestComment, Vote
 from foretell.model.roles import Role
 from foretell.model.rollup import add_overrides, aggregate_target
-from foretell.model.summary import format_target_names, summarize
+from foretell.model.summary import summarize
+from foretell.model.summary_text import format_target_names
 from foretell.model.verdict import Verdict
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import TEXT_LIMIT, escape_inline, format_code

@@ -14,10 +14,10 @@ from foretell.model.summary import (
     Summary,
     choose_conclusion,
     choose_exit_code,
-    format_summary_line,
     needs_comment,
     summarize,
 )
+from foretell.model.summary_text import format_summary_line
 from foretell.text.wording import pluralize
 
 

@@ -7,12 +7,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import PlanStatus
 from foretell.model.rollup import aggregate_target, remove_approvals
-from foretell.model.summary import (
-    TargetCategory,
-    classify_target,
-    format_target_names,
-    summarize,
-)
+from foretell.model.summary import TargetCategory, classify_target, summarize
+from foretell.model.summary_text import format_target_names
 from foretell.text.wording import join_names, pluralize
 
 _MAX_NAMES = 5

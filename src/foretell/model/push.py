@@ -6,7 +6,11 @@ from dataclasses import dataclass, field
 from foretell.model.digest import digest
 from foretell.model.revision import is_same_commit
 from foretell.model.rollup import ResultState, TargetRollup
-from foretell.model.summary import describe_changes, explain_missing_result, format_target_names
+from foretell.model.summary_text import (
+    describe_changes,
+    explain_missing_result,
+    format_target_names,
+)
 
 _DIGEST_DIGITS = 32
 

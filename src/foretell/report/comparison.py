@@ -20,7 +20,8 @@ from foretell.model.rollup import (
     TargetState,
     aggregate_target,
 )
-from foretell.model.summary import Summary, describe_changes, summarize
+from foretell.model.summary import Summary, summarize
+from foretell.model.summary_text import describe_changes
 from foretell.model.verdict import evaluate_findings
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import count_images

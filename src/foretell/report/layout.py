@@ -24,7 +24,7 @@ from foretell.model.finding import Severity
 from foretell.model.impact import is_destructive
 from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import describe_changes
+from foretell.model.summary_text import describe_changes
 from foretell.report.changes.applications import list_applications
 from foretell.report.changes.change_groups import (
     SharedChange,

@@ -10,7 +10,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done
-from foretell.model.summary import describe_changes
+from foretell.model.summary_text import describe_changes
 from foretell.model.target import PART_OF
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result

@@ -28,7 +28,8 @@ from foretell.model.plan import (
     PlanStatus,
 )
 from foretell.model.plan_report import PlanReport
-from foretell.model.summary import Conclusion, choose_conclusion, format_summary_line
+from foretell.model.summary import Conclusion, choose_conclusion
+from foretell.model.summary_text import format_summary_line
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

@@ -16,7 +16,8 @@ from foretell.model.override import (
 )
 from foretell.model.plan import TargetId
 from foretell.model.rollup import add_overrides, aggregate_targets
-from foretell.model.summary import describe_overrides, summarize
+from foretell.model.summary import summarize
+from foretell.model.summary_text import describe_overrides
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from tests.support.report.random_reports import RandomValues
 

@@ -43,12 +43,11 @@ from foretell.model.summary import (
     choose_exit_code,
     count_changes,
     count_distinct_changes,
-    describe_changes,
-    format_summary_line,
     needs_comment,
     suggest_selector,
     summarize,
 )
+from foretell.model.summary_text import describe_changes, format_summary_line
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues

@@ -12,12 +12,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.evidence import Evidence
 from foretell.model.plan import PlanStatus
 from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import (
-    TargetCategory,
-    classify_target,
-    describe_changes,
-    summarize,
-)
+from foretell.model.summary import TargetCategory, classify_target, summarize
+from foretell.model.summary_text import describe_changes
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.html.files import render_plan_file

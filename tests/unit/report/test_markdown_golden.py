@@ -14,7 +14,8 @@ from markdown_it import MarkdownIt
 from foretell.model.change import Action
 from foretell.model.invocation import Status
 from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import describe_changes, format_summary_line, summarize
+from foretell.model.summary import summarize
+from foretell.model.summary_text import describe_changes, format_summary_line
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.markdown.check import (

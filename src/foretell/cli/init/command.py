@@ -23,7 +23,7 @@ from foretell.inventory.load.read import load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
-from foretell.model.summary import format_target_name
+from foretell.model.summary_text import format_target_name
 from foretell.reasons import Reason
 from foretell.system.git.command import run_git
 from foretell.system.tree import WORKTREE, find_work_tree

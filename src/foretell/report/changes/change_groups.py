@@ -22,14 +22,8 @@ from foretell.model.finding import Check, Severity
 from foretell.model.impact import DENIAL_RANK, RANKS, is_destructive, rank_by_risk
 from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    ChangeKey,
-    ChangeKeys,
-    TargetCategory,
-    classify_target,
-    describe_changes,
-    explain_missing_result,
-)
+from foretell.model.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
+from foretell.model.summary_text import describe_changes, explain_missing_result
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.input_diffs import list_input_changes
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects

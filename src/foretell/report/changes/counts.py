@@ -10,10 +10,8 @@ from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile
 from foretell.model.impact import list_new_images
 from foretell.model.result import UNRENDERED, VALUES
-from foretell.model.summary import (
-    TargetCategory,
-    describe_unsettled,
-)
+from foretell.model.summary import TargetCategory
+from foretell.model.summary_text import describe_unsettled
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
 from foretell.report.changes.charts import list_new_artifacts, list_new_charts
 from foretell.text.wording import pluralize

@@ -27,7 +27,8 @@ from foretell.model.impact import (
     list_image_changes,
     rank_by_risk,
 )
-from foretell.model.summary import TargetCategory, format_target_name
+from foretell.model.summary import TargetCategory
+from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.target_status import is_blocked
 from foretell.report.changes.updates import find_new_versions

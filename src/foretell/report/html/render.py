@@ -9,7 +9,7 @@ from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from foretell.model.plan import make_page_path
-from foretell.model.summary import describe_unaffected, format_denial_note
+from foretell.model.summary_text import describe_unaffected, format_denial_note
 from foretell.report.html.columns import (
     list_group_columns,
     list_object_columns,

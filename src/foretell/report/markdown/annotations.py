@@ -21,7 +21,7 @@ from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Finding, Severity
 from foretell.model.impact import PAST_TENSE
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
-from foretell.model.summary import format_target_name
+from foretell.model.summary_text import format_target_name
 from foretell.report.markdown.escape import replace_invisible
 from foretell.report.sections.findings import LABELS
 from foretell.text.wording import join_names

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import format_target_name
+from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
 from foretell.report.changes.destinations import Destinations
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from foretell.model.invocation import Status
 from foretell.model.rollup import AgentRollup, ResultState, TargetRollup
-from foretell.model.summary import format_target_names
+from foretell.model.summary_text import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.comparison import list_object_diffs
 from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, render_within_budget

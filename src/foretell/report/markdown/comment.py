@@ -15,7 +15,7 @@ from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import describe_unaffected, format_summary_line
+from foretell.model.summary_text import describe_unaffected, format_summary_line
 from foretell.report.changes.destinations import Destinations
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit

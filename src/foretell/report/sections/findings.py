@@ -14,7 +14,7 @@ from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import format_denial_note
+from foretell.model.summary_text import format_denial_note
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.text.wording import format_count

@@ -12,9 +12,7 @@ from typing import NamedTuple
 
 from foretell.model.finding import Severity
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    format_denial_note,
-)
+from foretell.model.summary_text import format_denial_note
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code

@@ -15,7 +15,8 @@ from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.change import Impact
 from foretell.model.impact import is_destructive
-from foretell.model.summary import count_changes, describe_counts
+from foretell.model.summary import count_changes
+from foretell.model.summary_text import describe_counts
 from tests.support.canary import assert_absent
 
 Json = dict[str, Any]

@@ -1,0 +1,143 @@
+"""Phrases that all report formats share."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from foretell.model.invocation import Status
+from foretell.model.override import list_overriders
+from foretell.model.rollup import ASSUMED, TargetRollup
+from foretell.model.summary import (
+    ResourceCounts,
+    Summary,
+    TargetCategory,
+    classify_target,
+    count_changes,
+    count_denials,
+    count_distinct_changes,
+)
+from foretell.model.verdict import Verdict
+from foretell.text.wording import format_count, pluralize
+
+_CATEGORY_LABELS = {
+    TargetCategory.COMPUTING: "Computing",
+    TargetCategory.ERRORED: "Error",
+    TargetCategory.UNKNOWN: "Unknown",
+    TargetCategory.UNSUPPORTED: "Not supported",
+    TargetCategory.UNCHANGED: "No changes",
+}
+
+
+def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> str:
+    """Summarize a plan in one line: `2 of 4 targets affected (1 resource modified), 1 errored`."""
+    if not summary.total:
+        return "no target selected"
+    line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
+    resource_counts = _describe_resource_counts(count_distinct_changes(targets))
+    verdicts = (verdict for target in targets for verdict in target.verdicts)
+    failures = sum(count_denials(verdict) for verdict in verdicts if verdict.is_finding)
+    violations = summary.violations
+    has_several_errors = summary.validation_errors > 1
+    noun = "objects" if summary.suppressed > 1 else "object"
+    problems = [
+        f"{count} {label}"
+        for count, label in (
+            (summary.errored, "errored"),
+            (summary.unknown, "unknown"),
+            (summary.unsupported, "not supported"),
+            (summary.computing, describe_unsettled(targets)),
+            (failures, "changes will fail" if failures > 1 else "change will fail"),
+            (violations, "violations" if violations > 1 else "violation"),
+            (summary.overridden, "overridden"),
+            (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
+            (summary.suppressed, f"{noun} with only suppressed changes"),
+        )
+        if count
+    ]
+    return ", ".join([f"{line} ({resource_counts})" if resource_counts else line, *problems])
+
+
+def _describe_resource_counts(counts: ResourceCounts) -> str:
+    """List the counts with a noun after the first one: `1 resource added, 2 modified`."""
+    count, _, remainder = describe_counts(counts).partition(" ")
+    return f"{count} {'resource' if count == '1' else 'resources'} {remainder}" if remainder else ""
+
+
+def describe_counts(counts: ResourceCounts) -> str:
+    """List the counts that are not zero, such as `1 added, 2 modified`."""
+    parts = (
+        (counts.add, "added"),
+        (counts.modify, "modified"),
+        (counts.delete, "deleted"),
+        (counts.kept, "kept"),
+        (counts.unapplied, "not applied"),
+    )
+    return ", ".join(f"{count} {label}" for count, label in parts if count)
+
+
+def describe_changes(target: TargetRollup) -> str:
+    """Return the text of the Changes column, such as `1 added, 2 modified` or `No changes`."""
+    category = classify_target(target)
+    if category is TargetCategory.CHANGED:
+        return describe_counts(count_changes(target.resources)) or "Changed"
+    if target.is_stopped:
+        return "Partly planned" if target.results else "Not planned"
+    suppressed_count = sum(result.suppressed for result in target.results)
+    if suppressed_count and category is TargetCategory.UNCHANGED:
+        return f"{_CATEGORY_LABELS[category]} ({suppressed_count} suppressed)"
+    return _CATEGORY_LABELS[category]
+
+
+def describe_unsettled(targets: Iterable[TargetRollup]) -> str:
+    """Return the label of unsettled targets: `computing`, or `unfinished` in a failed plan."""
+    return "unfinished" if any(target.is_stopped for target in targets) else "computing"
+
+
+def describe_unaffected(summary: Summary | None) -> str:
+    """Return the line that stands for all unaffected targets, or "" if there are none."""
+    if summary is None or not summary.unaffected:
+        return ""
+    other = "other " if summary.unaffected < summary.total else ""
+    subject = format_count(summary.unaffected, f"{other}target is", f"{other}targets are")
+    return f"{subject} unaffected: no input changed."
+
+
+def explain_missing_result(target: TargetRollup) -> str:
+    """Return why a target has no complete result, or ""."""
+    return "" if target.status is Status.COMPLETED else target.message
+
+
+def format_denial_note(verdict: Verdict) -> str:
+    """Return the note for a denial: `advisory`, a description of its overrides, or ""."""
+    if not verdict.mandatory:
+        return "advisory"
+    return describe_overrides(verdict) if verdict.overrides else ""
+
+
+def describe_overrides(verdict: Verdict) -> str:
+    """Describe who overrode a denial and why. If it still blocks, add the required count."""
+    reasons = "; ".join(f"{override.by}: {override.reason}" for override in verdict.overrides)
+    if verdict.overridden_by or not verdict.overrides:
+        return f"overridden by {reasons}"
+    count = len(list_overriders(verdict.overrides))
+    required = verdict.override_requirement.count
+    return f"still denied, {count} of {required} required overrides: {reasons}"
+
+
+def format_target_name(rollup: TargetRollup) -> str:
+    """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
+    if rollup.assumptions and ASSUMED in (rollup.deployment, rollup.target.environment_name):
+        return rollup.target.resource_name
+    if rollup.deployment and rollup.deployment == rollup.target.resource_name:
+        return f"{rollup.deployment} / {rollup.target.environment_name}"
+    name = f"{rollup.target.environment_name} / {rollup.target.resource_name}"
+    return f"{rollup.deployment} / {name}" if rollup.deployment else name
+
+
+def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
+    """Return a unique name for each target. Duplicates get the resource's identifier appended."""
+    names = [format_target_name(rollup) for rollup in targets]
+    name_counts = Counter(names)
+    return [
+        f"{name} ({rollup.target.resource_identifier})" if name_counts[name] > 1 else name
+        for name, rollup in zip(names, targets, strict=True)
+    ]
