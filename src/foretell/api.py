@@ -12,8 +12,8 @@ from foretell.bugs import unwrap
 from foretell.engine.local import open_runner
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
 from foretell.model.commit import CommitReport, Risk
+from foretell.model.conclusion import Conclusion
 from foretell.model.plan import PlanRequest
-from foretell.model.summary import Conclusion
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import name_version, read_local_change
 from foretell.planning.planner import Planner

@@ -6,17 +6,11 @@ from enum import StrEnum
 from functools import cached_property
 
 from foretell.model.approvers import ApproverRule
+from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code, needs_comment
 from foretell.model.plan import CommitRef, PlanStatus, ResultId, TargetId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import (
-    Conclusion,
-    Summary,
-    choose_conclusion,
-    choose_exit_code,
-    needs_comment,
-    summarize,
-)
+from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import format_summary_line
 from foretell.text.wording import pluralize
 

@@ -7,6 +7,7 @@ import pytest
 
 from foretell.engine.store.rows import PlanInputs, Step
 from foretell.errors import ForetellError
+from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.context import Checkout, Deployed, DispatchContext, Version
 from foretell.model.inventory import (
     AgentSpec,
@@ -28,7 +29,6 @@ from foretell.model.plan import (
     PlanStatus,
 )
 from foretell.model.plan_report import PlanReport
-from foretell.model.summary import Conclusion, choose_conclusion
 from foretell.model.summary_text import format_summary_line
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent

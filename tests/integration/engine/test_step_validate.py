@@ -10,10 +10,10 @@ import pytest
 from foretell.engine.store.rows import Step
 from foretell.errors import Unavailable
 from foretell.model.change import Action, ResourceChange
+from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, PlanStatus
 from foretell.model.result import Done, KindResult, PolicySides
-from foretell.model.summary import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.testing.scripted import ScriptedAgent, make_result

@@ -18,9 +18,9 @@ from foretell.cli.plan.local import LocalPlanOptions
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
 from foretell.model.commit import CommitReport, Coverage
+from foretell.model.conclusion import Conclusion
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef
-from foretell.model.summary import Conclusion
 from foretell.model.verdict import Rule, make_skipped_verdict
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment

@@ -12,6 +12,7 @@ from foretell.engine.store.rows import FinalStatus, PlanInputs
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
+from foretell.model.conclusion import choose_exit_code
 from foretell.model.context import Checkout, DispatchContext, Revisions
 from foretell.model.inventory import (
     AgentSpec,
@@ -32,7 +33,6 @@ from foretell.model.plan import (
     ResourceId,
 )
 from foretell.model.result import Outcome, Pending
-from foretell.model.summary import choose_exit_code
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import CHANGED, ScriptedAgent

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from foretell.inventory.selectors import compile_selector
 from foretell.model.change import Action, ResourceChange
+from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code, needs_comment
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
@@ -34,16 +35,12 @@ from foretell.model.rollup import (
 )
 from foretell.model.summary import (
     SELECTOR_LIMIT,
-    Conclusion,
     ResourceCounts,
     Summary,
     TargetCategory,
     build_selector,
-    choose_conclusion,
-    choose_exit_code,
     count_changes,
     count_distinct_changes,
-    needs_comment,
     suggest_selector,
     summarize,
 )

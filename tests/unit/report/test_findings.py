@@ -12,13 +12,13 @@ from rich.console import Console
 from foretell.engine.coverage.lines import locate_findings
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import ChangedFile, CommitReport, Coverage
+from foretell.model.conclusion import Conclusion
 from foretell.model.finding import Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
 from foretell.model.rollup import ResultState, TargetState
-from foretell.model.summary import Conclusion
 from foretell.model.verdict import evaluate_findings
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.destinations import Destinations

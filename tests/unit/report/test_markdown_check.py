@@ -7,7 +7,8 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from foretell.model.summary import Conclusion, choose_conclusion, summarize
+from foretell.model.conclusion import Conclusion, choose_conclusion
+from foretell.model.summary import summarize
 from foretell.report.markdown.budget import compute_fair_share
 from foretell.report.markdown.check import (
     CHECK_LIMIT,

@@ -23,9 +23,9 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
 from foretell.model.change import ResourceChange
+from foretell.model.conclusion import choose_exit_code
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import PlanStatus
-from foretell.model.summary import choose_exit_code
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.markdown.comparison import format_comparison_comment

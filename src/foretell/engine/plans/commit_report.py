@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Tx
 from foretell.model.commit import CommitReport
+from foretell.model.conclusion import needs_comment
 from foretell.model.plan import Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
-from foretell.model.summary import needs_comment
 from foretell.report.risk import assess_risk
 
 

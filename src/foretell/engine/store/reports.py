@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Protocol
 
+from foretell.model.conclusion import Conclusion
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.plan_report import PlanReport
 from foretell.model.pull_request import PullRequest
-from foretell.model.summary import Conclusion
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from foretell.engine.store.reports import PublishedCheck
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
+from foretell.model.conclusion import Conclusion
 from foretell.model.digest import digest
-from foretell.model.summary import Conclusion
 from foretell.report.markdown.annotations import Annotation
 from foretell.report.markdown.check import (
     DESCRIPTION_LIMIT,

@@ -23,6 +23,7 @@ import msgspec
 
 from foretell.model.change import Action, Effect, Impact
 from foretell.model.commit import Coverage, Risk
+from foretell.model.conclusion import Conclusion
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Phase
 from foretell.model.finding import Finding
@@ -33,11 +34,7 @@ from foretell.model.plan import (
     PlanStatus,
 )
 from foretell.model.revision import Baseline
-from foretell.model.summary import (
-    Conclusion,
-    LineCounts,
-    ResourceCounts,
-)
+from foretell.model.summary import LineCounts, ResourceCounts
 from foretell.model.verdict import Denial, VerdictStatus
 from foretell.reasons import Reason
 from foretell.text.diff.fields import FieldChange

@@ -17,10 +17,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from foretell.model.commit import CommitReport, describe_failure
+from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary import Conclusion, Summary, choose_conclusion, summarize
+from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes, describe_unaffected, format_summary_line
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.destinations import Destinations

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from foretell.model.commit import CommitReport
+from foretell.model.conclusion import Conclusion
 from foretell.model.finding import Check
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import Conclusion
 from foretell.model.verdict import Verdict
 from foretell.report.markdown.escape import format_code, format_code_block
 from foretell.text.wording import format_count

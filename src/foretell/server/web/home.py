@@ -9,9 +9,10 @@ from fastapi import Request, Response
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.rows import Workspace
+from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.pull_request import PullRequest
-from foretell.model.summary import Conclusion, Summary, choose_conclusion
+from foretell.model.summary import Summary
 from foretell.report.html.paging import select_page
 from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan

@@ -11,8 +11,8 @@ from dataclasses import replace
 from foretell.engine.steps.pull_request.notices import COMMENT_HINT
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.reports import CheckNotice
+from foretell.model.conclusion import Conclusion
 from foretell.model.pull_request import Forks, PullRequestFilters
-from foretell.model.summary import Conclusion
 
 _DRAFT = CheckNotice(
     "Not planned: mark the pull request as ready for review",

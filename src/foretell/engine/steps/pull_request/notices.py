@@ -13,9 +13,9 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
 from foretell.engine.store.reports import CheckNotice, PostedNotice
 from foretell.engine.store.rows import Job, Step
+from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.pull_request import PullRequest
-from foretell.model.summary import Conclusion
 from foretell.system.ids import new_id
 
 COMMENT_HINT = "Somebody with write access can comment `foretell plan` to plan this commit."
