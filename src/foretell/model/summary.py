@@ -1,21 +1,16 @@
 """Summarize a plan: counts, one line of text, the conclusion of checks, and the exit code."""
 
-import json
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from itertools import groupby
 
 from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
-from foretell.model.target import is_target_list
+from foretell.model.selector import suggest_selector
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange
-
-SELECTOR_LIMIT = 4096
-"""The longest selector that a summary suggests, in bytes."""
 
 
 class TargetCategory(StrEnum):
@@ -193,52 +188,3 @@ class ChangeKeys:
 def count_denials(verdict: Verdict) -> int:
     """Count the denials of a verdict. A rule that denies without a reason counts as one."""
     return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
-
-
-def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
-    """Return a selector for the targets to deploy, or None if it would be too long.
-
-    It omits only the targets that are proven unchanged.
-    """
-    selector = build_selector(targets, lambda rollup: rollup.has_changes is not False)
-    return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
-
-
-def build_selector(
-    targets: Sequence[TargetRollup],
-    predicate: Callable[[TargetRollup], bool],
-    *,
-    list_resources: bool = False,
-) -> str | None:
-    """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
-
-    `targets` are all targets of one plan, in the order of `aggregate_targets`. If all targets in
-    an environment match, the expression names only the environment. Set `list_resources` to
-    prevent that if the plan selects only some resources.
-    """
-    clauses = []
-    for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
-        rollups = list(group)
-        clause = f"environment.name == {_quote_cel(environment)}"
-        selected = [rollup.target for rollup in rollups if predicate(rollup)]
-        # Selectors see only the inventory, so an application that it doesn't list is found by its
-        # cluster.
-        identifiers = dict.fromkeys(
-            _quote_cel(target.cluster or target.resource_identifier) for target in selected
-        )
-        if len(selected) == len(rollups) and not list_resources:
-            clauses.append(clause)
-        elif identifiers:
-            clauses.append(f"({clause} && resource.identifier in [{', '.join(identifiers)}])")
-    if not clauses:
-        return "false"
-    selector = " || ".join(clauses)
-    try:
-        return selector if is_target_list(selector) else None
-    except UnicodeEncodeError:  # a lone surrogate, which no selector can contain
-        return None
-
-
-def _quote_cel(value: str) -> str:
-    # With `ensure_ascii`, JSON would write an emoji as two surrogates, which CEL refuses.
-    return json.dumps(value, ensure_ascii=False)

@@ -19,7 +19,8 @@ from foretell.model.rollup import (
     are_settled,
     find_worst_status,
 )
-from foretell.model.summary import suggest_selector, summarize
+from foretell.model.selector import suggest_selector
+from foretell.model.summary import summarize
 from foretell.report.changes.change_groups import group_by_changes, list_shared_changes
 from foretell.testing.scripted import make_result
 from tests.support.report.golden_plans import CHANGED, make_target

@@ -33,15 +33,13 @@ from foretell.model.rollup import (
     TargetState,
     aggregate_targets,
 )
+from foretell.model.selector import SELECTOR_LIMIT, build_selector, suggest_selector
 from foretell.model.summary import (
-    SELECTOR_LIMIT,
     ResourceCounts,
     Summary,
     TargetCategory,
-    build_selector,
     count_changes,
     count_distinct_changes,
-    suggest_selector,
     summarize,
 )
 from foretell.model.summary_text import describe_changes, format_summary_line

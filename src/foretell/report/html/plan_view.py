@@ -22,7 +22,8 @@ from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory, build_selector
+from foretell.model.selector import build_selector
+from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import format_target_names
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import (

@@ -1,0 +1,60 @@
+"""Build selectors for targets."""
+
+import json
+from collections.abc import Callable, Sequence
+from itertools import groupby
+
+from foretell.model.rollup import TargetRollup
+from foretell.model.target import is_target_list
+
+SELECTOR_LIMIT = 4096
+"""The longest selector that a summary suggests, in bytes."""
+
+
+def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
+    """Return a selector for the targets to deploy, or None if it would be too long.
+
+    It omits only the targets that are proven unchanged.
+    """
+    selector = build_selector(targets, lambda rollup: rollup.has_changes is not False)
+    return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
+
+
+def build_selector(
+    targets: Sequence[TargetRollup],
+    predicate: Callable[[TargetRollup], bool],
+    *,
+    list_resources: bool = False,
+) -> str | None:
+    """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
+
+    `targets` are all targets of one plan, in the order of `aggregate_targets`. If all targets in
+    an environment match, the expression names only the environment. Set `list_resources` to
+    prevent that if the plan selects only some resources.
+    """
+    clauses = []
+    for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
+        rollups = list(group)
+        clause = f"environment.name == {_quote_cel(environment)}"
+        selected = [rollup.target for rollup in rollups if predicate(rollup)]
+        # Selectors see only the inventory, so an application that it doesn't list is found by its
+        # cluster.
+        identifiers = dict.fromkeys(
+            _quote_cel(target.cluster or target.resource_identifier) for target in selected
+        )
+        if len(selected) == len(rollups) and not list_resources:
+            clauses.append(clause)
+        elif identifiers:
+            clauses.append(f"({clause} && resource.identifier in [{', '.join(identifiers)}])")
+    if not clauses:
+        return "false"
+    selector = " || ".join(clauses)
+    try:
+        return selector if is_target_list(selector) else None
+    except UnicodeEncodeError:  # a lone surrogate, which no selector can contain
+        return None
+
+
+def _quote_cel(value: str) -> str:
+    # With `ensure_ascii`, JSON would write an emoji as two surrogates, which CEL refuses.
+    return json.dumps(value, ensure_ascii=False)
