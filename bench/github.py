@@ -42,7 +42,8 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
-from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import summarize
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs

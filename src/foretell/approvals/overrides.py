@@ -21,7 +21,8 @@ from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import TargetId
 from foretell.model.pull_request import CommentReaction, PullRequestComment, Vote
 from foretell.model.roles import Role
-from foretell.model.rollup import add_overrides, aggregate_target
+from foretell.model.rollup import aggregate_target
+from foretell.model.state import add_overrides
 from foretell.model.summary import summarize
 from foretell.model.summary_text import format_target_names
 from foretell.model.verdict import Verdict

@@ -23,7 +23,8 @@ from foretell.forges.pipeline import AttachRecord, retry_request
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request import PullRequestComment, ReviewState, Vote
-from foretell.model.rollup import InvocationState, TargetRollup, TargetState
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import InvocationState, TargetState
 from foretell.report.markdown.escape import escape_inline
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.local.agent import TerraformAgent

@@ -45,7 +45,8 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.result import Done, KindResult
-from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.verdict import Verdict
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock

@@ -6,7 +6,8 @@ from enum import Enum, auto
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import aggregate_target, remove_approvals
+from foretell.model.rollup import aggregate_target
+from foretell.model.state import remove_approvals
 from foretell.model.summary import TargetCategory, classify_target, summarize
 from foretell.model.summary_text import format_target_names
 from foretell.text.wording import join_names, pluralize

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 
 from foretell.model.digest import digest
 from foretell.model.revision import is_same_commit
-from foretell.model.rollup import ResultState, TargetRollup
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import ResultState
 from foretell.model.summary_text import (
     describe_changes,
     explain_missing_result,

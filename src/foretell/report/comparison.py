@@ -13,13 +13,8 @@ from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, ResultId, TargetId
 from foretell.model.result import Kind
-from foretell.model.rollup import (
-    InvocationState,
-    ResultState,
-    TargetRollup,
-    TargetState,
-    aggregate_target,
-)
+from foretell.model.rollup import TargetRollup, aggregate_target
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes
 from foretell.model.verdict import evaluate_findings

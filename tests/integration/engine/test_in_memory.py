@@ -29,7 +29,7 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, KindChanges, KindResult, Outcome, Pending, Unsupported
-from foretell.model.rollup import InvocationState, ResultState
+from foretell.model.state import InvocationState, ResultState
 from foretell.model.verdict import Verdict
 from foretell.report.document.encoding import encode_report
 from foretell.system.ids import new_id

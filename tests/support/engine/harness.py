@@ -39,7 +39,8 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import InvocationState, TargetRollup
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import InvocationState
 from foretell.policy.validator import Validator
 from foretell.server.store.postgres import open_store
 from foretell.server.worker.tasks import Tasks

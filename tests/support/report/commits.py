@@ -6,7 +6,8 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.evidence import Evidence
 from foretell.model.impact import assess_change
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import InvocationState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState
 from foretell.model.verdict import Verdict
 from tests.support.report.golden_plans import (
     UNCHANGED,

@@ -12,7 +12,8 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus, TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import TargetState
 from foretell.model.summary import summarize
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 

@@ -30,7 +30,8 @@ from foretell.model.plan import (
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
 from foretell.model.result import Kind
-from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 

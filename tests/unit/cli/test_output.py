@@ -23,7 +23,8 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind, KindResult
-from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState, ResultState, TargetState
 from tests.support.kubernetes.manifests import config_map, diff
 from tests.support.report.golden_plans import SCENARIOS
 from tests.support.report.random_reports import RandomValues

@@ -17,7 +17,7 @@ from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId
-from foretell.model.rollup import InvocationState
+from foretell.model.state import InvocationState
 from foretell.text.paths import list_parents
 from tests.support.report.golden_plans import (
     CHANGED,

@@ -14,7 +14,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.drift import DriftReport, DriftStatus
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import InvocationState
+from foretell.model.state import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.system.http import HttpClient, HttpOptions
 from tests.support.forges.github_clients import REPO, make_fake_github, open_client

@@ -15,7 +15,8 @@ from foretell.model.override import (
     list_overriders,
 )
 from foretell.model.plan import TargetId
-from foretell.model.rollup import add_overrides, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import add_overrides
 from foretell.model.summary import summarize
 from foretell.model.summary_text import describe_overrides
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

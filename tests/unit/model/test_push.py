@@ -14,7 +14,8 @@ from foretell.model.push import (
     compute_target_digests,
     update_commit_history,
 )
-from foretell.model.rollup import TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import TargetState
 from tests.support.report.random_reports import RandomValues
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40

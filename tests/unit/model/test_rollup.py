@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.rollup import (
-    ResultState,
     aggregate_agent,
     aggregate_has_changes,
     aggregate_target,
@@ -20,6 +19,7 @@ from foretell.model.rollup import (
     find_worst_status,
 )
 from foretell.model.selector import suggest_selector
+from foretell.model.state import ResultState
 from foretell.model.summary import summarize
 from foretell.report.changes.change_groups import group_by_changes, list_shared_changes
 from foretell.testing.scripted import make_result

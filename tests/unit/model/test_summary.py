@@ -27,13 +27,9 @@ from foretell.model.plan import (
     TargetId,
 )
 from foretell.model.result import Kind
-from foretell.model.rollup import (
-    InvocationState,
-    ResultState,
-    TargetState,
-    aggregate_targets,
-)
+from foretell.model.rollup import aggregate_targets
 from foretell.model.selector import SELECTOR_LIMIT, build_selector, suggest_selector
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import (
     ResourceCounts,
     Summary,

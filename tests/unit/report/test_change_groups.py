@@ -8,7 +8,8 @@ import pytest
 from foretell.model.change import Action, ResourceChange
 from foretell.model.impact import assess_change
 from foretell.model.plan import ResultId
-from foretell.model.rollup import TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import TargetState
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.table import format_table_row

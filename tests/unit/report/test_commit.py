@@ -15,7 +15,7 @@ from foretell.model.conclusion import Conclusion
 from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
-from foretell.model.rollup import ResultState
+from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.document.decoding import read_report

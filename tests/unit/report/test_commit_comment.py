@@ -18,7 +18,8 @@ from foretell.model.impact import assess_change
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import ASSUMED, TargetState
+from foretell.model.rollup import ASSUMED
+from foretell.model.state import TargetState
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings
 from foretell.reasons import Reason
 from foretell.report.layout import ReportLayout

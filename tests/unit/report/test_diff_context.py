@@ -18,7 +18,8 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
-from foretell.model.rollup import InvocationState, ResultState, TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from tests.support.apply_diff import apply_diff
 from tests.support.report.random_reports import RandomValues

@@ -14,7 +14,8 @@ from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanStatus
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import InvocationState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import InvocationState
 from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document.decoding import read_report

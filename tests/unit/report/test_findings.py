@@ -18,7 +18,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
-from foretell.model.rollup import ResultState, TargetState
+from foretell.model.state import ResultState, TargetState
 from foretell.model.verdict import evaluate_findings
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.destinations import Destinations

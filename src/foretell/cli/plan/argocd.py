@@ -33,7 +33,8 @@ from foretell.model.inventory import Deployment, Inventory
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetState, aggregate_targets
+from foretell.model.rollup import aggregate_targets
+from foretell.model.state import TargetState
 from foretell.model.summary import summarize
 from foretell.planning.planner import Planner
 from foretell.system.git import Checkouts

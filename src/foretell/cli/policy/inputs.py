@@ -16,7 +16,8 @@ from foretell.errors import Conflict, InvalidRequest
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import InvocationState, TargetRollup
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import InvocationState
 from foretell.model.summary_text import format_target_name
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.input import make_policy_input

@@ -24,7 +24,8 @@ from foretell.engine.coverage.inputs import (
 from foretell.engine.store.rows import PlanInputs
 from foretell.model.inventory import Deployment, Inventory, Resource
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import AgentRollup, TargetState
+from foretell.model.rollup import AgentRollup
+from foretell.model.state import TargetState
 
 
 class ReaderIndex:

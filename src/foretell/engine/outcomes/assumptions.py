@@ -25,7 +25,7 @@ from foretell.model.diagnostic import (
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.invocation import Status
 from foretell.model.result import Done, Kind, KindResult
-from foretell.model.rollup import CRASH_REASONS
+from foretell.model.state import CRASH_REASONS
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), "", "", has_changes=None)

@@ -24,7 +24,8 @@ from foretell.model.digest import digest
 from foretell.model.invocation import Status
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, TargetId
 from foretell.model.result import Done
-from foretell.model.rollup import InvocationState, TargetState, aggregate_target
+from foretell.model.rollup import aggregate_target
+from foretell.model.state import InvocationState, TargetState
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 
 _DOUBLE_CLICK_TIME = timedelta(seconds=2)

@@ -56,7 +56,7 @@ from foretell.model.plan import (
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.result import Done, KindResult, Pending
-from foretell.model.rollup import TargetState
+from foretell.model.state import TargetState
 from foretell.model.verdict import Verdict
 from foretell.report.sections.headline.model import Headline
 from foretell.system.clock import Clock

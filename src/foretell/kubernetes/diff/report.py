@@ -5,9 +5,7 @@ from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.result import Kind
-from foretell.model.rollup import (
-    ResultState,
-)
+from foretell.model.state import ResultState
 from foretell.report.comparison import TargetReport, make_unnamed_target
 
 

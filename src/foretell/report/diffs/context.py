@@ -11,7 +11,8 @@ from dataclasses import replace
 from foretell.model.change import ResourceChange
 from foretell.model.plan import ResultId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import ResultState, TargetState, aggregate_target
+from foretell.model.rollup import aggregate_target
+from foretell.model.state import ResultState, TargetState
 from foretell.text.diff.unified import diff_texts
 
 ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]

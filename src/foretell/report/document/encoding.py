@@ -25,11 +25,8 @@ from foretell.model.plan import (
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
 from foretell.model.result import KindResult
-from foretell.model.rollup import (
-    AgentRollup,
-    ResultState,
-    TargetRollup,
-)
+from foretell.model.rollup import AgentRollup, TargetRollup
+from foretell.model.state import ResultState
 from foretell.model.summary import Summary
 from foretell.model.verdict import Verdict
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, group_by_changes

@@ -16,7 +16,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from foretell.model.invocation import Status
-from foretell.model.rollup import AgentRollup, ResultState, TargetRollup
+from foretell.model.rollup import AgentRollup, TargetRollup
+from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.comparison import list_object_diffs

@@ -18,7 +18,8 @@ from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagno
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import join_notes
-from foretell.model.rollup import InvocationState, TargetRollup
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import InvocationState
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import join_objects, reword_titles

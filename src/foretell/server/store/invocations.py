@@ -17,7 +17,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
 from foretell.model.result import Done, KindResult, Pending
-from foretell.model.rollup import TargetState, strip_before_after
+from foretell.model.state import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
 from foretell.server.store.codec import dump

@@ -28,13 +28,8 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PlannedCommit, PushChanges
-from foretell.model.rollup import (
-    TargetState,
-    add_overrides,
-    aggregate_target,
-    aggregate_targets,
-    arrange_targets,
-)
+from foretell.model.rollup import aggregate_target, aggregate_targets, arrange_targets
+from foretell.model.state import TargetState, add_overrides
 from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load

@@ -18,7 +18,8 @@ from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.push import PushChanges
 from foretell.model.result import Kind, KindResult, PolicySides
 from foretell.model.roles import Role
-from foretell.model.rollup import InvocationState, ResultState, TargetRollup, TargetState
+from foretell.model.rollup import TargetRollup
+from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.verdict import Verdict
 from foretell.server.store.codec import decode, decode_all, load
 from foretell.server.store.session import Row
