@@ -12,7 +12,7 @@ import typer
 
 from foretell import cli, errors
 from foretell.cli.app import COMMANDS, app
-from foretell.model import verdict
+from foretell.model import rule_input
 
 Undocumented = Callable[..., list[str]]
 
@@ -37,8 +37,8 @@ def test_every_error_is_documented(undocumented: Undocumented) -> None:
 
 
 def test_every_reserved_policy_key_is_documented(undocumented: Undocumented) -> None:
-    assert verdict.RESERVED_INPUT_KEYS
-    assert undocumented(sorted(verdict.RESERVED_INPUT_KEYS), below="docs/reference") == []
+    assert rule_input.RESERVED_INPUT_KEYS
+    assert undocumented(sorted(rule_input.RESERVED_INPUT_KEYS), below="docs/reference") == []
 
 
 def import_modules(package: ModuleType) -> list[ModuleType]:

@@ -11,7 +11,7 @@ from foretell.model.finding import sort_findings
 from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
 from foretell.model.result import ChangeValues, KindResult
-from foretell.model.verdict import KindDocument, build_rule_input
+from foretell.model.rule_input import KindDocument, build_rule_input
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.text.yaml import load_documents

@@ -28,7 +28,7 @@ from foretell.inventory.template_child import render
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
 from foretell.model.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
 from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
-from foretell.model.verdict import RESERVED_INPUT_KEYS
+from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import SystemClock
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.sandbox import CopyingIsolation

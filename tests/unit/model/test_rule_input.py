@@ -1,7 +1,7 @@
 """The input of rules never loses a key, because Rego treats a missing one as false."""
 
 from foretell.model.finding import Finding, Severity
-from foretell.model.verdict import build_rule_input
+from foretell.model.rule_input import build_rule_input
 from foretell.testing.agents import make_context, make_side
 
 

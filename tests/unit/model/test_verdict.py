@@ -14,14 +14,12 @@ from foretell.model.invocation import Invocation
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanStatus, TargetId, WorkspaceId
 from foretell.model.result import Kind, KindResult, find_kind_problem
+from foretell.model.rule_input import RESERVED_INPUT_KEYS, KindDocument, build_rule_input
 from foretell.model.verdict import (
-    RESERVED_INPUT_KEYS,
     Denial,
-    KindDocument,
     Rule,
     Verdict,
     VerdictStatus,
-    build_rule_input,
     find_rules,
     make_errored_verdicts,
 )

@@ -29,7 +29,7 @@ from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
-from foretell.model.verdict import RESERVED_INPUT_KEYS
+from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import explain_tools, report_activity
