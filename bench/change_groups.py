@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from bench import Line
 from foretell.model.change import Action, ResourceChange
-from foretell.model.impact import assess_change
+from foretell.model.change_summary import assess_change
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.report.changes.change_groups import group_by_changes
 from tests.support.report.golden_plans import make_change, make_invocation, make_result, make_target

@@ -4,17 +4,15 @@
 `_KIND_PATTERNS` or `_FIELD_PATTERNS`.
 """
 
-import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
 from foretell.model.change import Action, Effect, Impact, ResourceChange
-from foretell.model.result import PLAN_KIND
-from foretell.text.diff.fields import FieldAction, FieldChange, split_path
-from foretell.text.wording import join_names, shorten
+from foretell.text.diff.fields import FieldChange
+from foretell.text.wording import shorten
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
@@ -88,22 +86,8 @@ _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
 )
 """Impacts by the path of a field. The first match wins. The default is the kind's impact."""
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-_GENERIC_KEYS = frozenset(
-    ("annotations", "data", "labels", "metadata", "spec", "stringData", "tags", "template")
-)
-"""Parent keys that summaries omit."""
-_FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
-_MAX_OUTLIERS = 3
-_MAX_VALUE_LENGTH = 40
-_PLACEHOLDER_PREFIXES = ("<", "(")
-"""Prefixes of placeholders, such as `(sensitive value)`."""
+FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
 
-PAST_TENSE = {
-    Action.ADD: "added",
-    Action.MODIFY: "modified",
-    Action.DELETE: "deleted",
-    Action.REPLACE: "replaced",
-}
 
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 """The position of each impact in a report, the worst first."""
@@ -128,21 +112,6 @@ def rank_by_risk(change: ResourceChange) -> float:
     return RANKS[get_impact(change)] + (0.5 if change.action is Action.ADD else 0)
 
 
-def describe_change(change: ResourceChange) -> str:
-    """Summarize a change in one line: `web: image web:1 → web:2` or `Deployment/web deleted`."""
-    hook = f" ({', '.join(change.hook_phases)} hook)" if change.hook_phases else ""
-    if not change.is_applied:
-        return f"{change.short_title}{hook}: not applied"
-    if change.summary:
-        return f"{change.name}{hook}: {change.summary}"
-    is_no_op = change.action is Action.NO_OP
-    if change.is_kept or (is_no_op and change.is_forgotten):
-        return f"{change.short_title}{hook} no longer managed"
-    if is_no_op and change.result_kind == PLAN_KIND:
-        return f"{change.short_title}: {', '.join(change.tags) or 'other change'}"
-    return f"{change.short_title}{hook} {PAST_TENSE.get(change.action, 'unchanged')}"
-
-
 def is_destructive(change: ResourceChange) -> bool:
     """Return whether an object is deleted or replaced.
 
@@ -153,28 +122,11 @@ def is_destructive(change: ResourceChange) -> bool:
 
 def scales_to_zero(change: ResourceChange) -> bool:
     """Return whether an update sets the replicas of a workload to 0."""
-    return change.effect is Effect.UPDATED and any(map(_sets_zero_replicas, change.fields))
+    return change.effect is Effect.UPDATED and any(map(sets_zero_replicas, change.fields))
 
 
-def _sets_zero_replicas(field: FieldChange) -> bool:
+def sets_zero_replicas(field: FieldChange) -> bool:
     return field.path == "spec.replicas" and field.new in (0, "0") and field.old not in (0, "0")
-
-
-def assess_change(change: ResourceChange) -> ResourceChange:
-    """Return the change with its impact, and with a summary of its fields if it is an update.
-
-    Call it again after you change the action or a fact.
-    """
-    if change.action is not Action.MODIFY:
-        return replace(change, impact=determine_impact(change), summary="")
-    return assess_fields(change, change.fields)
-
-
-def assess_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> ResourceChange:
-    """Return the change with its impact and summary computed from `fields`."""
-    return replace(
-        change, impact=determine_impact(change, fields), summary=_summarize_fields(change, fields)
-    )
 
 
 def raise_impact(change: ResourceChange, real_fields: Sequence[FieldChange]) -> ResourceChange:
@@ -190,31 +142,14 @@ def raise_impact(change: ResourceChange, real_fields: Sequence[FieldChange]) -> 
 
 def rank_fields(kind: str, fields: Iterable[FieldChange]) -> int:
     """Return the rank of the most dangerous of these fields of an object of this kind."""
-    kind_impact = _classify_kind(kind)
-    impacts = (_classify_field(field, kind_impact) for field in fields)
+    kind_impact = classify_kind(kind)
+    impacts = (classify_field(field, kind_impact) for field in fields)
     return min(map(RANKS.__getitem__, impacts), default=RANKS[kind_impact])
-
-
-def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[str]]) -> str:
-    """Describe objects that change more fields than their group: `web also changes timeout`.
-
-    `group_paths` are the fields that the whole group changes. An object is listed if it changes all
-    of them and at least one more. Returns "" if there are no such objects, or more than three.
-    """
-    outliers = {
-        name: paths - group_paths for name, paths in paths_by_object.items() if paths > group_paths
-    }
-    if not group_paths or len(outliers) > _MAX_OUTLIERS:
-        return ""
-    return "; ".join(
-        f"{name} also changes {join_names(sorted(set(map(shorten_path, paths))))}"
-        for name, paths in outliers.items()
-    )
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
     """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
-    return (_describe_image_change(*images) for images in list_image_changes(change))
+    return (describe_image_change(*images) for images in list_image_changes(change))
 
 
 def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
@@ -235,9 +170,9 @@ def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
 def _find_image_options(values: Iterable[tuple[FieldChange, Any]]) -> dict[tuple[str, str], str]:
     """Return the images in command-line options, by the path of their list and the option."""
     return {
-        (_FINAL_INDEX.sub("", field.path), match[1]): match[2]
+        (FINAL_INDEX.sub("", field.path), match[1]): match[2]
         for field, value in values
-        if _FINAL_INDEX.search(field.path) and (match := _IMAGE_OPTION.fullmatch(str(value)))
+        if FINAL_INDEX.search(field.path) and (match := _IMAGE_OPTION.fullmatch(str(value)))
     }
 
 
@@ -247,7 +182,7 @@ def changes_image(field: FieldChange) -> bool:
     return has_images and not field.text_line and _classify_path(field.path) is Impact.IMAGE
 
 
-def _describe_image_change(before: str, after: str) -> str:
+def describe_image_change(before: str, after: str) -> str:
     """Return a short form such as `prometheus v3.8.0 → v3.14.0`.
 
     If only the digest differs, show that: `web:v1 sha256:0a1b… → sha256:2c3d…`. Return both
@@ -302,8 +237,8 @@ def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> 
     is_left_behind = change.action is Action.DELETE and not change.is_regenerated
     if is_left_behind or change.immutable_fields:
         return Impact.RECREATION
-    kind_impact = _classify_kind(change.kind)
-    impacts = [_classify_field(field, kind_impact) for field in fields]
+    kind_impact = classify_kind(change.kind)
+    impacts = [classify_field(field, kind_impact) for field in fields]
     return min(impacts, key=lambda impact: RANKS[impact], default=kind_impact)
 
 
@@ -314,7 +249,7 @@ def _to_snake_case(kind: str) -> str:
 
 
 @lru_cache(maxsize=1024)
-def _classify_kind(kind: str) -> Impact:
+def classify_kind(kind: str) -> Impact:
     name = _to_snake_case(kind)
     impacts = (impact for impact, pattern in _KIND_PATTERNS if pattern.search(name))
     return next(impacts, Impact.CONFIGURATION)
@@ -328,7 +263,7 @@ def is_metadata(path: str) -> bool:
     return _classify_path(path) is Impact.METADATA
 
 
-def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
+def classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
     """Return the impact of a changed field. The default is that of the object's kind."""
     if field.is_immutable:
         return Impact.RECREATION
@@ -340,69 +275,3 @@ def _classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
 @lru_cache(maxsize=4096)
 def _classify_path(path: str) -> Impact | None:
     return next((impact for impact, pattern in _FIELD_PATTERNS if pattern.search(path)), None)
-
-
-def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> str:
-    """Name the most dangerous field and count the others: `image web:1 → web:2 and 2 more`.
-
-    Labels and annotations count only if nothing else changes.
-    """
-    if not fields:
-        return ""
-    kind_impact = _classify_kind(change.kind)
-    ranks = [RANKS[_classify_field(field, kind_impact)] for field in fields]
-    worst = next(filter(_sets_zero_replicas, fields), fields[ranks.index(min(ranks))])
-    major = [f for f, rank in zip(fields, ranks, strict=True) if rank < RANKS[Impact.METADATA]]
-    count = len({(field.path, field.text_line) for field in major or fields})
-    suffix = f" and {count - 1} more" if count > 1 else ""
-    # Omit the image's name if it only repeats the object's name.
-    return _describe_field_change(worst).replace(f"image {change.name} ", "image ") + suffix
-
-
-def _describe_field_change(field: FieldChange) -> str:
-    """Return a phrase such as `replicas 2 → 3`, or `NAME changes` if values can't be shown."""
-    name, old, new = shorten_path(field.path), shorten_value(field.old), shorten_value(field.new)
-    *parents, last = split_path(field.path) or [""]
-    if last == ".name" and parents[-1].startswith("["):  # the name stands for its element
-        *parents, last = parents
-    is_element = last.startswith("[") and not last.startswith('["')
-    if is_element or field.action is FieldAction.MOVE:
-        name = shorten_path("".join(parents))
-    if field.action is FieldAction.MOVE:
-        return f"{name} reordered"
-    if changes_image(field) and "/" in field.new:
-        return f"{name} {_describe_image_change(field.old, field.new)}"
-    if old is None or new is None or old == new:
-        return f"{name} changes"
-    if (is_element or field.text_line) and field.action is not FieldAction.MODIFY:
-        is_added = field.action is FieldAction.ADD
-        return f"{new} added to {name}" if is_added else f"{old} removed from {name}"
-    return f"{name} {_describe_values(field, old, new)}"
-
-
-def _describe_values(field: FieldChange, old: str, new: str) -> str:
-    if field.old is None:
-        return f"set to {new}"
-    return f"removed (was {old})" if field.new is None else f"{old} → {new}"
-
-
-def shorten_path(path: str) -> str:
-    """Return the last two keys, such as `limits.memory`. Omit generic parents such as `spec`."""
-    parent, last = ["", "", *split_path(_FINAL_INDEX.sub("", path))][-2:]
-    # `env[LOG_LEVEL].value` becomes `LOG_LEVEL`.
-    if last == ".value" and parent.startswith("[") and not _FINAL_INDEX.fullmatch(parent):
-        return parent.strip('["]')
-    parent, has_brackets = parent.removeprefix("."), "[" in parent + last
-    if parent and not has_brackets and parent not in _GENERIC_KEYS:
-        return parent + last
-    return last.removeprefix(".").strip('["]')
-
-
-def shorten_value(value: Any) -> str | None:
-    """Format a value for a summary.
-
-    Returns None if the value can't be shown: it's a placeholder, isn't one line, or is too long.
-    """
-    text = (value.strip(" ") or '""') if isinstance(value, str) else json.dumps(value)
-    is_readable = len(text) <= _MAX_VALUE_LENGTH and text.isprintable() and "\\" not in text
-    return text if is_readable and not text.startswith(_PLACEHOLDER_PREFIXES) else None

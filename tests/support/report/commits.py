@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.evidence import Evidence
-from foretell.model.impact import assess_change
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import aggregate_targets
 from foretell.model.state import InvocationState

@@ -6,7 +6,7 @@ from operator import eq
 import pytest
 
 from foretell.model.change import Action, ResourceChange
-from foretell.model.impact import assess_change
+from foretell.model.change_summary import assess_change
 from foretell.model.plan import ResultId
 from foretell.model.rollup import aggregate_targets
 from foretell.model.state import TargetState

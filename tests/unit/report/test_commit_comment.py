@@ -10,11 +10,11 @@ from rich.console import Console
 
 from foretell.kubernetes.findings.cluster import Address
 from foretell.model.change import Action, ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.impact import assess_change
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport

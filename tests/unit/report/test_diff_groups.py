@@ -6,7 +6,7 @@ import pytest
 
 from foretell.kubernetes.diff import compare
 from foretell.model.change import Action, ResourceChange
-from foretell.model.impact import assess_change
+from foretell.model.change_summary import assess_change
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.model.summary import ResourceCounts, count_distinct_changes
 from foretell.report.changes.change_groups import group_by_changes

@@ -8,8 +8,9 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
 from foretell.model.change import Action, ResourceChange
+from foretell.model.change_summary import assess_change, describe_change
 from foretell.model.commit import CommitReport
-from foretell.model.impact import MINOR_RANK, assess_change, describe_change
+from foretell.model.impact import MINOR_RANK
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.change_groups import group_by_changes

@@ -24,7 +24,7 @@ from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.sides import Sides
 from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.impact import assess_change
+from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes

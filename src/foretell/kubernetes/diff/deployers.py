@@ -38,8 +38,8 @@ from foretell.kubernetes.diff.releases import (
 from foretell.kubernetes.diff.sides import Sides
 from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves, find_unmanaged_crds
 from foretell.model.change import Action, Effect, Impact, ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.impact import assess_change
 from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from foretell.kubernetes.diff.identity import Identity, KubeObject, read_hook_phases
 from foretell.kubernetes.diff.unstable import Objects, find_unstable_values
 from foretell.model.change import Action, ResourceChange
-from foretell.model.impact import assess_change
+from foretell.model.change_summary import assess_change
 from foretell.model.result import ChangeValues, ObjectVariant
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import is_equal, replace_at

@@ -17,8 +17,8 @@ from foretell.kubernetes.findings.validation.selection import (
 )
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.change import ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.finding import Finding, sort_findings
-from foretell.model.impact import assess_change
 from foretell.model.result import KindResult
 from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.sandbox import Isolation

@@ -16,12 +16,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from foretell.model.change import READ_DURING_APPLY, Action, Effect, ResourceChange
-from foretell.model.impact import (
-    is_metadata,
-    rank_by_risk,
-    shorten_path,
-    shorten_value,
-)
+from foretell.model.change_summary import shorten_path, shorten_value
+from foretell.model.impact import is_metadata, rank_by_risk
 from foretell.model.result import PLAN_KIND, UNRENDERED
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name

@@ -18,11 +18,10 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.model.change import Action, Impact, ResourceChange
+from foretell.model.change_summary import PAST_TENSE, describe_outliers
 from foretell.model.impact import (
     DENIAL_RANK,
     MINOR_RANK,
-    PAST_TENSE,
-    describe_outliers,
     get_impact,
     list_image_changes,
     rank_by_risk,

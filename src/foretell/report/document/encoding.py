@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 import msgspec
 
 from foretell.model.change import ResourceChange
+from foretell.model.change_summary import describe_change
 from foretell.model.commit import ChangedFile, CommitReport
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.impact import describe_change, get_impact
+from foretell.model.impact import get_impact
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     CommitRef,

@@ -17,9 +17,9 @@ from itertools import chain
 from typing import Any
 
 from foretell.model.change import Action
+from foretell.model.change_summary import PAST_TENSE
 from foretell.model.commit import ChangedFile, find_causes
 from foretell.model.finding import Finding, Severity
-from foretell.model.impact import PAST_TENSE
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.model.summary_text import format_target_name
 from foretell.report.markdown.escape import replace_invisible

@@ -12,7 +12,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.impact import PAST_TENSE, get_impact, rank_by_risk
+from foretell.model.change_summary import PAST_TENSE
+from foretell.model.impact import get_impact, rank_by_risk
 from foretell.model.result import PLAN_KIND
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
 

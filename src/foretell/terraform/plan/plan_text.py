@@ -7,7 +7,8 @@ from typing import Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.change import READ_DURING_APPLY, Action, Impact, ResourceChange
-from foretell.model.impact import RANKS, describe_outliers, determine_impact
+from foretell.model.change_summary import describe_outliers
+from foretell.model.impact import RANKS, determine_impact
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     SENSITIVITY_NOTE,

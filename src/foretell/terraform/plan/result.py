@@ -7,10 +7,11 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key, abbreviate_plan_hashes
 from foretell.model.finding import sort_findings
-from foretell.model.impact import assess_change, raise_impact
+from foretell.model.impact import raise_impact
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import PLAN_KIND, ChangeValues, KindResult, PolicySides, Unmasked
 from foretell.reasons import Reason

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.impact import assess_change
 from foretell.model.result import PLAN_KIND, ChangeValues, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets

@@ -11,8 +11,8 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, Impact
+from foretell.model.change_summary import describe_change
 from foretell.model.digest import Key
-from foretell.model.impact import describe_change
 from foretell.report.sections.object_table import describe_action
 from foretell.report.sections.target_tables import list_notable_changes
 from foretell.terraform.html import render_terraform_file

@@ -11,9 +11,9 @@ from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplica
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
 from foretell.model.change import Action
+from foretell.model.change_summary import assess_change
 from foretell.model.context import Version
 from foretell.model.digest import derive_key_with_id, digest_with_key
-from foretell.model.impact import assess_change
 from foretell.model.result import Kind, KindResult
 from foretell.model.revision import COMMIT_KEYS
 from foretell.secrets.masking import Secrets

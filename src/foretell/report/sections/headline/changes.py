@@ -17,10 +17,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from foretell.model.change import Action, Effect, ResourceChange
-from foretell.model.impact import (
-    scales_to_zero,
-    shorten_value,
-)
+from foretell.model.change_summary import shorten_value
+from foretell.model.impact import scales_to_zero
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import is_checksum
 from foretell.reasons import Reason
