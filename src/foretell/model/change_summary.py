@@ -6,13 +6,12 @@ from dataclasses import replace
 from typing import Any
 
 from foretell.model.change import Action, Impact, ResourceChange
+from foretell.model.images import FINAL_INDEX, describe_image_change
 from foretell.model.impact import (
-    FINAL_INDEX,
     RANKS,
     changes_image,
     classify_field,
     classify_kind,
-    describe_image_change,
     determine_impact,
     sets_zero_replicas,
 )

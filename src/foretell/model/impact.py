@@ -5,14 +5,12 @@
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any
 
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.text.diff.fields import FieldChange
-from foretell.text.wording import shorten
 
 _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
@@ -46,9 +44,6 @@ _STORAGE_SETTING_KIND = re.compile(
 """Kinds that only configure storage and hold no data themselves, such as `aws_s3_bucket_policy`."""
 
 _IMAGE = re.compile(r"(?:^|\.)(?:image|ami|image_id|image_uri)$")
-_IMAGE_OPTION = re.compile(r"(--[\w.-]+)=([\w-]+\.[\w.-]+/[\w./-]+:[\w.@:-]+)")
-"""An argument that tells an operator which image to run: `--reloader=quay.io/a/reloader:v1`."""
-_MAX_VERSION_LENGTH = 30
 
 TAG_ATTRIBUTES = (
     "tags",
@@ -86,7 +81,6 @@ _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
 )
 """Impacts by the path of a field. The first match wins. The default is the kind's impact."""
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
 
 
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
@@ -147,67 +141,10 @@ def rank_fields(kind: str, fields: Iterable[FieldChange]) -> int:
     return min(map(RANKS.__getitem__, impacts), default=RANKS[kind_impact])
 
 
-def list_new_images(change: ResourceChange) -> Iterator[str]:
-    """Describe each image that an update replaces, such as `prometheus v3.8.0 → v3.14.0`."""
-    return (describe_image_change(*images) for images in list_image_changes(change))
-
-
-def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
-    """Yield each image that an update replaces, and the new one."""
-    is_changed_hook = change.hook_phases and change.action is Action.MODIFY and change.is_applied
-    if not (change.effect is Effect.UPDATED or is_changed_hook):
-        return
-    for field in filter(changes_image, change.fields):
-        yield field.old, field.new
-    # An option that also moves within its list is one deleted and one added element.
-    old_images = _find_image_options((field, field.old) for field in change.fields)
-    new_images = _find_image_options((field, field.new) for field in change.fields)
-    for option, image in new_images.items():
-        if old_images.get(option, image) != image:
-            yield old_images[option], image
-
-
-def _find_image_options(values: Iterable[tuple[FieldChange, Any]]) -> dict[tuple[str, str], str]:
-    """Return the images in command-line options, by the path of their list and the option."""
-    return {
-        (FINAL_INDEX.sub("", field.path), match[1]): match[2]
-        for field, value in values
-        if FINAL_INDEX.search(field.path) and (match := _IMAGE_OPTION.fullmatch(str(value)))
-    }
-
-
 def changes_image(field: FieldChange) -> bool:
     """Return whether the field replaces one image with another."""
     has_images = all(value and isinstance(value, str) for value in (field.old, field.new))
     return has_images and not field.text_line and _classify_path(field.path) is Impact.IMAGE
-
-
-def describe_image_change(before: str, after: str) -> str:
-    """Return a short form such as `prometheus v3.8.0 → v3.14.0`.
-
-    If only the digest differs, show that: `web:v1 sha256:0a1b… → sha256:2c3d…`. Return both
-    references in full if the registry or path differs, or if the short forms are equal.
-    """
-    (old_name, old_version), (new_name, new_version) = split_image(before), split_image(after)
-    old_version = shorten(old_version, _MAX_VERSION_LENGTH)
-    new_version = shorten(new_version, _MAX_VERSION_LENGTH)
-    reference, _, old_digest = before.partition("@")
-    if old_digest and after.startswith(f"{reference}@"):
-        old_name = new_name = reference.rpartition("/")[2]
-        digests = old_digest, after.partition("@")[2]
-        old_version, new_version = (shorten(text, _MAX_VERSION_LENGTH) for text in digests)
-    if old_version == new_version or before.rpartition("/")[0] != after.rpartition("/")[0]:
-        return f"{before} → {after}"
-    if new_name == old_name:
-        return f"{new_name} {old_version} → {new_version}"
-    return f"{old_name} {old_version} → {new_name} {new_version}"
-
-
-def split_image(image: str) -> tuple[str, str]:
-    """Split `quay.io/acme/web:v1` into `web` and `v1`. Without a tag, use the digest."""
-    repository, _, digest = image.partition("@")
-    name, _, tag = repository.rpartition("/")[2].partition(":")
-    return name, tag or digest or "latest"
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:

@@ -9,7 +9,8 @@ import yaml
 from foretell.kubernetes.diff import compare
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
-from foretell.model.impact import determine_impact, list_new_images, rank_by_risk
+from foretell.model.images import list_new_images
+from foretell.model.impact import determine_impact, rank_by_risk
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 
 

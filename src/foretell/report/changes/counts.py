@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile
-from foretell.model.impact import list_new_images
+from foretell.model.images import list_new_images
 from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import describe_unsettled

@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.commit import ChangedFile
-from foretell.model.impact import changes_image, is_metadata, list_image_changes, split_image
+from foretell.model.images import list_image_changes, split_image
+from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.charts import list_declared_versions

@@ -19,13 +19,8 @@ from functools import cached_property
 
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import PAST_TENSE, describe_outliers
-from foretell.model.impact import (
-    DENIAL_RANK,
-    MINOR_RANK,
-    get_impact,
-    list_image_changes,
-    rank_by_risk,
-)
+from foretell.model.images import list_image_changes
+from foretell.model.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_risk
 from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
