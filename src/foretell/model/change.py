@@ -1,4 +1,16 @@
-"""The change of one object."""
+"""The change of one Kubernetes object or Terraform resource.
+
+`Action` is the difference between the two revisions. `Effect` is its consequence in the cluster,
+which also depends on the *deployer*: the Helm release, Argo CD Application or Flux object that
+applies the object. For example, a manifest is removed from a Kustomization with `prune: false`:
+
+>>> change = ResourceChange("Service", "web", Action.DELETE, namespace="shop", is_kept=True)
+>>> change.title, change.effect.value, change.tags
+('Service/shop/web', 'kept', ('kept',))
+
+Base decisions on `fields` and the typed attributes. Never parse `diff`, `notes` or `tags`: a line
+`image:` in a diff may be just text in a ConfigMap (ADR 21).
+"""
 
 import re
 from dataclasses import dataclass
@@ -10,7 +22,7 @@ from foretell.text.diff.hunks import remove_header
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
-_CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_CHECKSUM_PAIR = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
 
 
 class Action(StrEnum):
@@ -35,7 +47,7 @@ class Effect(StrEnum):
     NONE = "none"
 
 
-_EFFECTS = {
+_DEFAULT_EFFECTS = {
     Action.ADD: Effect.CREATED,
     Action.MODIFY: Effect.UPDATED,
     Action.DELETE: Effect.DELETED,
@@ -65,15 +77,29 @@ class Impact(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResourceChange:
-    """The change of one object.
+    """The change of one object. Text attributes are "" if they're unknown or don't apply.
 
-    `before` and `after` are masked. `before` is empty for a new object, `after` for a deleted
-    one. `additions` and `deletions` count the lines of `diff`. `file` is the path of the object's
-    source in the repository of the request's commit, "" if unknown. `summary` is the field that
-    matters most, such as `image web:1 → web:2`, "" if unknown.
-
-    `fields` is what changes in an object that exists on both sides. Everything that ranks, names or
-    groups changes reads `fields` and the facts below; `diff` and `notes` are only shown.
+    Attributes:
+        kind: The Kubernetes kind or Terraform type. Empty for a document such as Helm values.
+        before: The old object, with secrets masked. Empty if the object is added.
+        after: The new object, with secrets masked. Empty if the object is deleted.
+        additions: The number of added lines in `diff`. Likewise `deletions`.
+        result_kind: The type of diff that contains this change, such as `manifest` or `plan`.
+        file: The path of the object's source file in the planned repository.
+        impact: Set by `assess_change`. Read it with `get_impact`, which handles None.
+        summary: The most important field change, such as `image web:1 → web:2`.
+        fields: The changed fields, if the object exists in both revisions.
+        immutable_fields: Changed paths that Kubernetes refuses to update, such as `spec.selector`.
+        hook_phases: If the object is a hook, when it runs, such as `pre-install`.
+        is_kept: The object is no longer deployed, but stays in the cluster.
+        is_forgotten: Terraform removes the object from its state without destroying it.
+        is_regenerated: The object is replaced only to publish its next version, like a Kustomize
+            ConfigMap with a hash in its name, or an ECS task definition.
+        is_suppressed: An ignore rule hides a difference.
+        is_applied: False if the deployer won't make the change, for example while it's suspended.
+        deployer: The title of the Flux or Argo CD object, such as `Kustomization/flux-system/web`.
+        reason: Why or when the change has its `effect`, in a few words, unless that's obvious.
+        plan_text: The output of `foretell tfplan show`, which comments show in place of `diff`.
     """
 
     kind: str
@@ -93,34 +119,23 @@ class ResourceChange:
     summary: str = ""
     fields: tuple[FieldChange, ...] = ()
     immutable_fields: tuple[str, ...] = ()
-    """The changed fields that Kubernetes refuses to update, such as `spec.selector`."""
     hook_phases: tuple[str, ...] = ()
-    """The phases in which a hook runs, such as `pre-install`. Empty for other objects."""
     is_kept: bool = False
-    """The object leaves the deployment, but stays in the cluster. It counts as `kept`."""
     is_forgotten: bool = False
-    """Terraform removes the object from its state without destroying it."""
     is_regenerated: bool = False
-    """Kustomize replaces this ConfigMap or Secret with one that has a new hash in its name. Or
-    Terraform replaces an object to publish its next version, as for an ECS task definition."""
     is_suppressed: bool = False
-    """An ignore rule hides a difference."""
     is_applied: bool = True
-    """False if the deployer doesn't make this change, for example because it's suspended."""
     deployer: str = ""
-    """The Flux or Argo CD object that deploys it, such as `Kustomization/flux-system/web`."""
     reason: str = ""
-    """Why or when the change has its `effect`, in a few words. "" if that's obvious."""
     plan_text: str = ""
-    """The change as `foretell tfplan show` writes it. Comments show that in place of `diff`."""
 
     @property
     def effect(self) -> Effect:
-        """What the action and the facts mean for the deployed object."""
+        """The consequence of this change for the deployed object."""
         if not self.is_applied:
             return Effect.NOT_APPLIED
         is_kept = self.is_kept or (self.is_forgotten and self.action is Action.NO_OP)
-        return Effect.KEPT if is_kept else _EFFECTS[self.action]
+        return Effect.KEPT if is_kept else _DEFAULT_EFFECTS[self.action]
 
     @property
     def is_refused(self) -> bool:
@@ -149,39 +164,46 @@ class ResourceChange:
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """The facts and the notes, as the labels that reports show next to the object.
+        """The labels that reports show next to the object."""
+        tags = []
+        if self.is_forgotten:
+            tags.append("forget")
+        tags.extend(self.notes)
+        tags.extend(f"recreate: {path}" for path in self.immutable_fields)
+        tags.extend(f"hook: {phase}" for phase in self.hook_phases)
+        if self.is_kept:
+            tags.append("kept")
 
-        When an ordinary change is applied isn't a tag: the target has one note about that.
-        """
-        has_reason = self.reason and self.effect in (Effect.DELETED, Effect.KEPT, Effect.RECREATED)
-        return (
-            *(["forget"] if self.is_forgotten else ()),
-            *self.notes,
-            *(f"recreate: {path}" for path in self.immutable_fields),
-            *(f"hook: {phase}" for phase in self.hook_phases),
-            *(["kept"] if self.is_kept else ()),
-            *([self.reason] if has_reason else ()),
-            *([f"not applied: {self.reason}"] if not self.is_applied else ()),
-            *(["suppressed"] if self.is_suppressed else ()),
-        )
+        # For a creation or update, `reason` is when it will be applied. Reports show that in a
+        # single note, instead of on every object.
+        if self.reason and self.effect in (Effect.DELETED, Effect.KEPT, Effect.RECREATED):
+            tags.append(self.reason)
+        if not self.is_applied:
+            tags.append(f"not applied: {self.reason}")
+        if self.is_suppressed:
+            tags.append("suppressed")
+        return tuple(tags)
 
     @property
     def content_key(self) -> str:
-        """A key that is equal if the same fields change in the same way, whatever surrounds them.
+        """A key for grouping equal changes, which ignores the object's unchanged fields.
 
-        Without `fields`, as for a whole object, only an identical diff is the same change.
+        Without `fields`, as for an added object, the diffs must be identical.
         """
         return "\n".join(map(self.make_field_key, self.fields)) or remove_header(self.diff)
 
     def make_field_key(self, field: FieldChange) -> str:
-        """Return a key that is equal for the same change of one field.
-
-        For access, an unnamed element counts as a whole: `rules[0]` can be for pods or secrets.
-        A checksum that restarts pods differs with each target's config, so its values don't count.
-        """
-        if _CHECKSUM_PATH.search(field.path) and _CHECKSUMS.fullmatch(f"{field.old} {field.new}"):
+        """Return a key for grouping equal changes of one field."""
+        # A `checksum/config` annotation differs with each cluster's config, so ignore its values.
+        is_checksum_path = _CHECKSUM_PATH.search(field.path)
+        if is_checksum_path and _CHECKSUM_PAIR.fullmatch(f"{field.old} {field.new}"):
             return field.path
-        return field.key + (field.element_digest if self.impact is Impact.ACCESS else "")
+
+        # Adding a verb to `rules[0]` isn't the same change if that rule is for pods in one Role
+        # and for secrets in another. So compare the whole list element.
+        if self.impact is Impact.ACCESS:
+            return field.key + field.element_digest
+        return field.key
 
 
 def format_object_title(kind: str, namespace: str, name: str) -> str:

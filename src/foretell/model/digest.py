@@ -1,5 +1,9 @@
 """Encode values canonically, and compute digests of the form "scheme:<64 hex>".
 
+The *scheme*, such as `rule1`, names a digest's purpose and version. It's hashed too, so digests for
+different purposes never match. Digests are stored and signed: changing the encoding invalidates
+existing approvals.
+
 Two values have the same bytes if and only if they are the same JSON value. The order of keys
 doesn't matter, and tuples count as lists. 1, 1.0 and true are different, and so are null and a
 missing key.
@@ -21,7 +25,10 @@ from foretell.errors import InvalidRequest
 
 MIN_KEY_BYTES = 32  # RFC 2104, section 3: a key shorter than the hash's output weakens the MAC
 
+_KEY_ID_DIGITS = 16
 _SCHEME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
+_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
+"""A Terraform plan's digest, even with the zero-width space that Markdown escaping can insert."""
 
 
 def digest(scheme: str, *parts: object) -> str:
@@ -42,9 +49,8 @@ def digest_with_key(scheme: str, key: bytes, *parts: object) -> str:
             f"cannot compute a keyed digest: the key has {len(key)} bytes, at least"
             f" {MIN_KEY_BYTES} are needed; configure a longer random key"
         )
-    return (
-        f"{scheme}:{hmac.new(key, _encode_hash_input(scheme, parts), hashlib.sha256).hexdigest()}"
-    )
+    mac = hmac.new(key, _encode_hash_input(scheme, parts), hashlib.sha256)
+    return f"{scheme}:{mac.hexdigest()}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +66,7 @@ def make_key_with_id(secret: bytes) -> Key:
 
     Raises InvalidRequest for a key of less than 32 bytes.
     """
-    return Key(secret, digest_with_key("key-id", secret).partition(":")[2][:16])
+    return Key(secret, digest_with_key("key-id", secret).partition(":")[2][:_KEY_ID_DIGITS])
 
 
 def derive_key_with_id(key: bytes, *purpose: str) -> Key:
@@ -76,10 +82,22 @@ def derive_key(key: bytes, *purpose: str) -> bytes:
     return bytes.fromhex(digest_with_key("key", key, *purpose).partition(":")[2])
 
 
+def abbreviate_plan_hashes(text: str) -> str:
+    """Shorten each plan hash in untrusted text, so that nobody copies it to approve a plan.
+
+    >>> abbreviate_plan_hashes("approve p2:0123456789abcdef0123")
+    'approve p2:01234567…'
+    """
+    return _PLAN_HASH.sub(r"\1…", text)
+
+
 def encode_canonically(value: object) -> bytes:
     """Encode a JSON value, bytes or Decimal for hashing. The order of keys doesn't matter.
 
     Raises TypeError for other types, and for a mapping's key that isn't text.
+
+    >>> encode_canonically({"ports": [80, None]})
+    b'm1:s5:portsl2:#2:80n'
     """
     chunks: list[bytes] = []
     _append_encoded(chunks, value)
@@ -93,7 +111,6 @@ def _encode_hash_input(scheme: str, parts: tuple[object, ...]) -> bytes:
 
 
 def _append_encoded(chunks: list[bytes], value: object) -> None:
-    """Encode a value for hashing. A mapping starts with `m`, a list with `l`, then the length."""
     match value:
         case Mapping():
             chunks.append(b"m%d:" % len(value))
@@ -109,7 +126,6 @@ def _append_encoded(chunks: list[bytes], value: object) -> None:
 
 
 def _encode_scalar(value: object) -> bytes:
-    """Encode a scalar for hashing: "ab" becomes `s2:ab`, 12 becomes `#2:12`, and None `n`."""
     match value:
         case None:
             return b"n"
@@ -147,11 +163,3 @@ def _encode_mapping_key(entry: tuple[object, object]) -> bytes:
 
 def _describe_type(value: object) -> str:
     return f"{type(value).__module__}.{type(value).__qualname__}"
-
-
-_PLAN_HASH = re.compile(r"(?i)(p2:\u200b?+[0-9a-f]{8})[0-9a-f]{8,}+")
-
-
-def abbreviate_plan_hashes(text: str) -> str:
-    """Cut each plan hash in untrusted text short, so that nobody takes it for an approval."""
-    return _PLAN_HASH.sub(r"\1…", text)

@@ -1,4 +1,12 @@
-"""The details that an agent returns besides its diffs."""
+"""The details that an agent, such as `helm` or `terraform`, returns besides its diffs.
+
+An empty diff doesn't prove that a change is harmless: the edited file may never have been rendered.
+So `Evidence` records which files were read, and what couldn't be determined. Later steps use it to
+find the changed files that still need a render, and to assess the risk.
+
+A *target* is one deployment on one cluster or Terraform workspace. A *deployer* is an object that
+deploys others, such as an Argo CD Application or a Flux Kustomization.
+"""
 
 from collections.abc import Set
 from dataclasses import dataclass, field
@@ -19,15 +27,17 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class SourceUse:
-    """The changed `files` that a Flux or Argo CD object may read. `deployer` is its title.
-
-    `paths` are the directories, charts and values files that it names, and `namespace` is where it
-    deploys them. Each may be a template. `revision` is set if it tracks another branch or a tag of
-    this repository, and `missing_source` if no file defines its GitRepository. If Foretell can't
-    follow it, `diagnostic` says why. `excluded_files` are the changed files that it leaves out
-    on purpose.
+    """One deployer's use of the repository's changed files.
 
     Attributes:
+        files: The changed files that the deployer may read.
+        deployer: Its title, such as `Application/argocd/web`.
+        paths: The directories, charts and values files in its spec. They may contain `{{ }}`.
+        revision: Set if it tracks another branch or a tag of this repository.
+        namespace: The namespace that it deploys to. It may contain `{{ }}`.
+        diagnostic: Why Foretell can't render its source, if it can't.
+        missing_source: Set if it refers to a GitRepository that no file defines.
+        excluded_files: The changed files that it deliberately excludes.
         may_read_mirror: It reads a repository that has this one's name, on another host.
         passes_values: It has Helm values or Jsonnet variables besides the files in `paths`.
     """
@@ -50,12 +60,18 @@ class SourceUse:
 
     @property
     def has_other_source(self) -> bool:
-        """Whether the planned revision can stand in for its source."""
+        """Whether it tracks another revision or an undefined GitRepository.
+
+        The fallback renderer can then substitute the planned commit.
+        """
         return bool(self.revision or self.missing_source)
 
     @property
     def is_replaced_by_listing(self) -> bool:
-        """Whether an entry for its path in `discovery.apps` provides all that a plan lacks."""
+        """Whether listing its path under `discovery.apps` would be enough to plan that path.
+
+        Such an entry specifies where a path is deployed, but lacks the deployer's inline values.
+        """
         lacks_only_destination = (
             self.diagnostic is None or self.diagnostic.reason in ABOUT_DESTINATION
         )
@@ -64,9 +80,11 @@ class SourceUse:
 
 @dataclass(frozen=True, slots=True, order=True)
 class RemoteVersion:
-    """The version of a chart, a repository or a file that a render has fetched. Never show `url`.
+    """The version of a chart, repository or file that a render has fetched.
 
-    `follows` is the range, tag or branch that has resolved to it, if that can move.
+    Attributes:
+        url: Identifies the remote in both revisions. Never show it.
+        follows: The range, tag or branch that resolved to `version`, or "" if it's pinned.
     """
 
     url: str = field(repr=False)
@@ -76,10 +94,11 @@ class RemoteVersion:
 
 @dataclass(frozen=True, slots=True)
 class RemoteChange:
-    """A version that only the proposed side fetches. It has no URL, so that it can be stored.
+    """A version that only the head revision fetches. It omits the URL, so that it can be stored.
 
-    `before` is the version that the current side fetches from the same URL, or None. `can_move`
-    means that `after` comes from a range, a tag or a branch.
+    Attributes:
+        before: The version that it replaces at the same URL, if any.
+        can_move: `after` comes from a range, tag or branch, so it can change after the plan.
     """
 
     before: str | None
@@ -89,60 +108,69 @@ class RemoteChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """What an invocation has found out, besides its results.
+    """The details of one agent's plan for one target.
 
-    A server stores it as one JSON value, so mask each text. A new field needs no migration.
+    A server stores this as one JSON value. Mask secrets in every text. A new field with a default
+    needs no migration.
+
+    Attributes:
+        failure: Why the plan can't be applied. The target is errored, but its diffs are shown.
+        diagnostics: The reasons why a result is unknown or partial, and any assumptions.
+        notes: Further sentences for the report, which don't repeat a diagnostic.
+        is_affected: False if rendering was skipped, because no input differs between the revisions.
+        matches_target_branch: Set by the engine if the pull request is proven not to cause the
+            diff, which its base branch has too.
+        changed_files: The changed files that were read, or None if the agent doesn't track reads.
+        lacks_only_deployers: The result is unknown only because of the `uses` with a diagnostic.
+        is_input_complete: Whether policy rules receive the whole change. If None, they're assumed
+            to unless a result is unknown. Read it through `Done.is_complete`.
+        is_fully_shown: The diffs are proven to reflect every edit to templates and values, apart
+            from minor version updates. Otherwise, the change needs review.
+        compared: The rendered commits. The engine adds the baseline if the agent doesn't.
+        observed_version: The revision that the deployer reports, such as Argo CD's synced revision.
+        names: Added by the engine for an auto-discovered target and its applications.
+        apply_command: The command that applies the target without a pull request, if there is one.
     """
 
     failure: str = ""
-    """Why the plan can't be applied. The results are still shown, and the target is errored."""
     diagnostics: tuple[Diagnostic, ...] = ()
-    """Why a result is unknown, in whole or in part, and what was assumed."""
     notes: tuple[str, ...] = ()
-    """Other sentences for the report. They don't repeat a diagnostic."""
     is_affected: bool = True
-    """False if it's proven that both sides have the same inputs, so that nothing was rendered."""
     matches_target_branch: bool = False
-    """True if it's proven that a pull request doesn't cause the diff. The engine sets this."""
     changed_files: tuple[str, ...] | None = None
-    """The changed files that the target reads, or None if the agent doesn't track what it reads."""
     uses: tuple[SourceUse, ...] = ()
-    """What the target's Flux and Argo CD objects do with the changed files."""
     lacks_only_deployers: bool = False
-    """Whether the result is unknown only because of the `uses` that have a diagnostic."""
     remotes: tuple[RemoteChange, ...] = ()
-    """The charts and repositories that get another version."""
     is_input_complete: bool | None = None
-    """Whether rules get the whole change. By default, they do unless a result is unknown."""
     is_fully_shown: bool = False
-    """Whether it's proven that the results show all that changes in the templates and values,
-    apart from minor versions. Otherwise, the change needs review."""
     compared: ComparedRevisions = NOT_COMPARED
-    """The commits that were rendered. The engine adds the baseline, unless the agent has."""
     observed_version: str | None = None
-    """The revision that the target runs according to its deployer, such as Argo CD's synced one."""
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
-    """The engine adds these for a discovered target, and gives its applications the same."""
     apply_command: str = ""
-    """The command that applies the target without a pull request, or "" if there is none."""
 
 
 NO_EVIDENCE = Evidence()
 
 
-def compare_remotes(
-    current: Set[RemoteVersion], proposed: Set[RemoteVersion]
-) -> tuple[list[RemoteChange], list[Diagnostic]]:
-    """Return the changes to the versions that a deployer fetches, and notes on floating ones."""
-    replaced = {item.url: item.version for item in sorted(current - proposed)}
-    changes = []
-    for item in sorted(proposed - current):
-        changes.append(RemoteChange(replaced.get(item.url), item.version, bool(item.follows)))
+def list_remote_changes(base: Set[RemoteVersion], head: Set[RemoteVersion]) -> list[RemoteChange]:
+    """Pair each newly fetched version with the version that it replaces."""
+    old_versions = {remote.url: remote.version for remote in sorted(base - head)}
+    return [
+        RemoteChange(old_versions.get(remote.url), remote.version, can_move=bool(remote.follows))
+        for remote in sorted(head - base)
+    ]
+
+
+def diagnose_unpinned_remotes(
+    base: Set[RemoteVersion], head: Set[RemoteVersion]
+) -> list[Diagnostic]:
+    """Return a note for each unpinned version at head, such as `web 1.x resolves to 1.4.2`."""
     notes = []
-    for item in sorted(item for item in proposed if item.follows):
-        detail = f"{item.url.rpartition('/')[2]} {item.follows} resolves to {item.version}"
-        if item not in current:
+    for remote in sorted(remote for remote in head if remote.follows):
+        name = remote.url.rpartition("/")[2]
+        detail = f"{name} {remote.follows} resolves to {remote.version}"
+        if remote not in base:
             detail += ", but can change after this plan"
-        notes.append(Diagnostic(Reason.NOTE, detail, is_preexisting=item in current))
-    return changes, notes
+        notes.append(Diagnostic(Reason.NOTE, detail, is_preexisting=remote in base))
+    return notes

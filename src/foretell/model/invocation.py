@@ -1,4 +1,8 @@
-"""The lifecycle of an invocation."""
+"""The lifecycle of an invocation: one agent, such as `helm`, planning one target.
+
+A target is one deployment on one cluster or Terraform workspace. An invocation can take several
+calls to the agent, for example to poll a run on HCP Terraform.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -20,10 +24,14 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """One agent that plans one target.
+    """An invocation as a worker loads it, with the status and deadline of its plan.
 
-    `started_at` is the time of the first attempt. The timeout counts from there, so that it doesn't
-    include time in the queue. `has_policies` says whether the workspace has policies.
+    Attributes:
+        context: The agent's input.
+        state: The agent's progress, from its last `Pending` outcome.
+        started_at: The time of the first attempt. `timeout` counts from here, to exclude the time
+            in the queue.
+        has_policies: Whether the Foretell workspace has any policies to evaluate.
     """
 
     id: InvocationId
@@ -50,9 +58,11 @@ class Invocation:
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """Objects that finished invocations left on another system.
+    """The result of cleaning up the objects that finished invocations left on another system.
 
-    `removed` counts the deleted ones. `stuck` names those that can't be deleted.
+    Attributes:
+        removed: The number of deleted objects.
+        stuck: The names of the objects that couldn't be deleted.
     """
 
     removed: int = 0

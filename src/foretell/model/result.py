@@ -1,6 +1,14 @@
-"""The outcome of a call to an agent: results by kind, pending, or unsupported.
+"""The outcome of a call to an agent, a plug-in such as `helm` or `terraform`.
 
-`Outcome` is a union type, so that the type checker finds code that doesn't handle every case.
+An agent plans one *target*: one deployment on one cluster or Terraform workspace. It returns
+`Done`, `Pending` or `Unsupported`. `Done` has one result for each *kind* of diff:
+
+    Done
+    ├── KindResult "values"      the changed Helm values
+    └── KindResult "manifest"    a ResourceChange for each changed object
+
+Results are stored and shown, so their secrets must be masked. Policy rules need the real values,
+which are kept separately in `Unmasked`, and only in memory (ADR 16).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -23,11 +31,6 @@ from foretell.text.diff.fields import FieldChange
 
 Kind = NewType("Kind", str)
 """The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
-_CONTENTS = {
-    "CustomResourceDefinition": "all its custom resources",
-    "Namespace": "all objects in that namespace",
-}
-"""What is deleted with an object of each kind, even if no file defines it."""
 
 
 PLAN_KIND = Kind("plan")
@@ -35,18 +38,23 @@ PLAN_KIND = Kind("plan")
 VALUES = Kind("values")
 """The kind of Helm values. They count as a change only if the objects may change too."""
 UNRENDERED = Kind("unrendered")
-"""The kind of an extra result that is added if there are render problems.
+"""The kind of an extra result for sources that can't be rendered, with a diff of their input files.
 
-It lets rules detect them even if the main result has changes, and so isn't unknown. Its diff shows
-the changed input files.
+Without it, policy rules couldn't detect a partial render whose main result has changes.
 """
+
+_CASCADING_DELETES = {
+    "CustomResourceDefinition": "all its custom resources",
+    "Namespace": "all objects in that namespace",
+}
+"""The objects that Kubernetes deletes along with each kind, even if no file defines them."""
 
 
 @dataclass(frozen=True, slots=True)
 class PolicySides:
-    """The masked data that a policy input has in place of a result's `current` and `proposed`.
+    """Masked JSON values that replace a result's `current` and `proposed` in the policy input.
 
-    For example, a Terraform result has the prior state and the plan's JSON.
+    For Terraform, these are the prior state and the plan's JSON.
     """
 
     current: Any
@@ -55,7 +63,7 @@ class PolicySides:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ChangeValues:
-    """The parts of a `ResourceChange` that masking can alter, in the form that rules read."""
+    """The unmasked attributes of a `ResourceChange`, with `before` and `after` parsed."""
 
     name: str
     namespace: str
@@ -66,7 +74,7 @@ class ChangeValues:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ObjectVariant:
-    """An object that a change can deploy, but that the diff doesn't show. Nothing is masked."""
+    """An unmasked object that the change can deploy, but that isn't in the diff (ADR 30)."""
 
     change: ResourceChange
     values: ChangeValues
@@ -74,10 +82,12 @@ class ObjectVariant:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Unmasked:
-    """The real values of a result, in the form that rules read. Never show or store them.
+    """The real, parsed values of a result, for policy rules. Never show or store them.
 
-    `changes` has one entry for each of the result's `resources`, in the same order. `secrets` are
-    the values to mask in the messages of rules.
+    Attributes:
+        changes: One entry for each of the result's `resources`, in the same order.
+        secrets: The values to mask in the messages that the rules return.
+        variants: Further objects for the rules to evaluate.
     """
 
     current: Any
@@ -89,12 +99,15 @@ class Unmasked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KindChanges:
-    """The changes in one kind of result, such as `manifest` or `values`.
+    """The attributes shared by a `KindResult` and its stored form, `ResultState`.
 
-    `plan_key_id` identifies the secret key that `content_hash` was computed with. `diff` is None if
-    the agent can't show a diff. `suppressed` counts the objects whose changes all match ignore
-    rules. `fields` are the changes of a document that has no `resources`, such as Helm values.
-    `approval` is the hash that `foretell apply` accepts for this result, if there is one.
+    Attributes:
+        plan_key_id: The id of the secret key with which `content_hash` was computed.
+        approval: The hash that `foretell apply` accepts for this result, or "".
+        diff: None if the agent can't show a diff.
+        additions: The number of added lines. Likewise `deletions`.
+        suppressed: The number of objects whose changes all match ignore rules.
+        fields: The changes of a document that has no `resources`, such as Helm values.
     """
 
     content_hash: str = ""
@@ -111,14 +124,15 @@ class KindChanges:
 
 @dataclass(frozen=True, slots=True)
 class KindResult(KindChanges):
-    """The result of one kind. `current` and `proposed` are stored and shown, so mask them first.
+    """One kind of diff, with the two texts that were compared.
 
-    `has_changes` is None if Foretell can't tell. If it's True, and the agent sets neither `diff`
-    nor `resources`, the engine adds a line diff of the two texts.
-
-    Rules get `unmasked`, which exists only in memory, until they're evaluated. The policy input
-    that users see has `policy` instead, or else the parsed `current` and `proposed`. Rules get that
-    input too if there is no `unmasked`.
+    Attributes:
+        current: The old text, with secrets masked.
+        proposed: The new text, with secrets masked.
+        has_changes: None if unknown. If it's True without `diff` or `resources`, the engine adds a
+            line diff of the two texts.
+        policy: The masked policy input, which users can view. Defaults to the two texts, parsed.
+        unmasked: The input that rules evaluate, dropped afterwards. Defaults to the masked input.
     """
 
     kind: Kind
@@ -131,11 +145,13 @@ class KindResult(KindChanges):
 
 @dataclass(frozen=True, slots=True)
 class Done(Evidence):
-    """A finished agent's results, one for each kind, with the fields of `Evidence`.
+    """The output of a finished agent.
 
-    `applications` has the outcomes of a cluster's applications, by name. Each becomes a target of
-    the plan, and the other fields then cover only what belongs to no application. These outcomes
-    have no nested `applications`.
+    Attributes:
+        results: One result for each kind.
+        applications: For a GitOps cluster, the outcome of each application, by name. Each becomes a
+            target of its own, and can't have nested `applications`. The other attributes then
+            cover only the objects outside any application.
     """
 
     results: tuple[KindResult, ...]
@@ -153,39 +169,28 @@ class Done(Evidence):
 
     @property
     def message(self) -> str:
-        """The diagnostics that the change causes and the notes, one on each line, for the JSON."""
+        """The JSON report's `message`: new diagnostics and notes, one per line."""
         diagnostics = []
         for diagnostic in self.diagnostics:
             is_in_failure = diagnostic.reason is Reason.NEW_ERROR and bool(self.failure)
             if not (diagnostic.is_preexisting or diagnostic.is_assumption or is_in_failure):
                 diagnostics.append(diagnostic)
+
         lines = (
             *describe_diagnostics(diagnostics),
             *self.notes,
-            *_describe_lost_contents(self.results),
+            *_describe_cascading_deletes(self.results),
         )
         return join_notes(dict.fromkeys(lines))
 
     @property
     def is_complete(self) -> bool:
-        """Whether rules get all changes, apart from those of the applications."""
+        """Whether policy rules receive all changes, not counting those in `applications`."""
         if any(change.can_move for change in self.remotes):
-            return False  # the author may publish something else later
+            return False  # an unpinned chart or branch can get new content after the plan
         if self.is_input_complete is not None:
             return self.is_input_complete
         return all(result.has_changes is not None for result in self.results)
-
-
-def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:
-    return {name: getattr(evidence, name) for name in Evidence.__dataclass_fields__}
-
-
-def _describe_lost_contents(results: Iterable[KindResult]) -> Iterator[str]:
-    verbs = {Effect.DELETED: "deleting", Effect.RECREATED: "replacing"}
-    for result in results:
-        for change in result.resources:
-            if change.kind in _CONTENTS and change.effect in verbs:
-                yield f"{verbs[change.effect]} {change.name} also deletes {_CONTENTS[change.kind]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,10 +215,24 @@ class Unsupported:
 Outcome = Done | Pending | Unsupported
 
 
+def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:
+    return {name: getattr(evidence, name) for name in Evidence.__dataclass_fields__}
+
+
+def _describe_cascading_deletes(results: Iterable[KindResult]) -> Iterator[str]:
+    verbs = {Effect.DELETED: "deleting", Effect.RECREATED: "replacing"}
+    for result in results:
+        for change in result.resources:
+            contents = _CASCADING_DELETES.get(change.kind)
+            if contents and change.effect in verbs:
+                yield f"{verbs[change.effect]} {change.name} also deletes {contents}"
+
+
 def find_kind_problem(results: Sequence[KindResult], reserved_names: frozenset[str]) -> str | None:
     """Return an error if there are no results, or a kind is empty, reserved or used twice."""
     if not results:
         return "the agent returned no result"
+
     kinds = [result.kind for result in results]
     for kind in kinds:
         if not kind:

@@ -43,7 +43,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_inpu
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
-from foretell.model.evidence import compare_remotes
+from foretell.model.evidence import list_remote_changes
 from foretell.model.result import (
     UNRENDERED,
     ChangeValues,
@@ -496,7 +496,7 @@ class ApplicationComparer:
             files |= pair.changed_files
             if pair.after and pair.is_affected:
                 old_remotes = pair.before.remotes if pair.before else frozenset()
-                changes, _ = compare_remotes(old_remotes, pair.after.remotes)
+                changes = list_remote_changes(old_remotes, pair.after.remotes)
                 for change in changes:
                     before = change.before and mask(change.before)
                     remotes.append(replace(change, before=before, after=mask(change.after)))

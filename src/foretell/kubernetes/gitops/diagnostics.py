@@ -35,7 +35,7 @@ from foretell.kubernetes.sources.specs import (
     find_placeholders,
 )
 from foretell.model.diagnostic import Diagnostic, make_suggestion
-from foretell.model.evidence import compare_remotes
+from foretell.model.evidence import diagnose_unpinned_remotes
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_with_and
@@ -249,7 +249,7 @@ def _list_notes(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     for note in pair.after.notes:
         yield replace(note, subject=pair.source.title, is_preexisting=note in old_notes)
     old_remotes = pair.before.remotes if pair.before else frozenset()
-    _, moving_versions = compare_remotes(old_remotes, pair.after.remotes)
+    moving_versions = diagnose_unpinned_remotes(old_remotes, pair.after.remotes)
     for note in moving_versions:
         yield replace(note, subject=pair.source.title)
 
