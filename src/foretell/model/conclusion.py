@@ -1,9 +1,18 @@
-"""Choose the conclusion of a check and the exit code."""
+"""Decide how a plan appears in CI: its check's conclusion, its comment and its exit code.
+
+The decisions use the `Summary`, which counts *targets* (one deployment on one cluster or Terraform
+workspace). The summary is None if the plan never got as far as selecting its targets.
+"""
 
 from enum import StrEnum
 
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.summary import Summary
+
+_EXIT_OK = 0
+_EXIT_ERROR = 1
+_EXIT_CHANGES = 2
+_EXIT_BLOCKED = 3
 
 
 class Conclusion(StrEnum):
@@ -20,17 +29,16 @@ class Conclusion(StrEnum):
 def choose_conclusion(
     status: PlanStatus, reason: PlanReason | None, summary: Summary | None
 ) -> Conclusion:
-    """Return the conclusion of the check of a completed or failed plan.
+    """Return the conclusion of a finished plan's check.
 
-    It's a failure for errors and blocking denials, and canceled for a superseded or canceled plan.
-    Otherwise, it's a success if all targets are unchanged, skipped if all are unsupported, and
-    neutral in any other case.
+    Success means that every target is proven unchanged. A plan with ordinary changes is neutral.
     """
     if status is PlanStatus.FAILED:
         stopped = reason in (PlanReason.SUPERSEDED, PlanReason.CANCELED)
         return Conclusion.CANCELED if stopped else Conclusion.FAILURE
     if summary is None or _has_failures(summary):
         return Conclusion.FAILURE
+
     if summary.total and summary.unsupported == summary.total:
         return Conclusion.SKIPPED
     all_unchanged = summary.total > 0 and summary.unchanged == summary.total
@@ -71,17 +79,19 @@ def choose_exit_code(
 ) -> int:
     """Return the exit code of `foretell plan`.
 
-    - 1: an error, or no target is selected and `allow_empty` is False
-    - 3: a mandatory rule denied a change, or a finding says that it will fail
-    - 2: a target has changes or an unknown result, and `detailed` is True
-    - 0: everything else
+    Args:
+        detailed: Use a separate code if a target has changes or an unknown result.
+        allow_empty: Don't treat a plan without targets as an error.
     """
     if status is not PlanStatus.COMPLETED or summary is None:
-        return 1
+        return _EXIT_ERROR
     if summary.errored or summary.validation_errors or summary.computing:
-        return 1
+        return _EXIT_ERROR
     if not summary.total and not allow_empty:
-        return 1
+        return _EXIT_ERROR
+
     if summary.blocking:
-        return 3
-    return 2 if detailed and (summary.changed or summary.unknown) else 0
+        return _EXIT_BLOCKED
+    if detailed and (summary.changed or summary.unknown):
+        return _EXIT_CHANGES
+    return _EXIT_OK

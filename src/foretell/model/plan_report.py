@@ -11,11 +11,16 @@ from foretell.model.summary import Summary, summarize
 
 @dataclass(frozen=True, slots=True)
 class PlanReport:
-    """A plan as every output shows it. `summary` is None until the targets are known.
+    """The plan of one deployment, with the results for its clusters or Terraform workspaces.
 
-    An empty selector selects all targets. `push` is set if an earlier commit of the pull request
-    was planned. `url` is this plan's page, if the server has a public URL. `message` is the error
-    of a failed plan, or a warning for any other plan.
+    Attributes:
+        workspace: The slug of the Foretell workspace (a tenant of the server).
+        tag: The proposed version.
+        message: The error if the plan failed, or else a warning, if any.
+        summary: None until the targets have been selected.
+        environment_selector: The request's CEL filter, or "" for all. Likewise `resource_selector`.
+        push: The differences from the pull request's previously planned commit, if there is one.
+        url: The plan's web page, if the server has a public URL.
     """
 
     id: PlanId
@@ -55,6 +60,7 @@ def make_report(
     """Return the report of `plan`. `workspace` is a slug, `deployment` a slug and a name."""
     request = plan.request
     slug, name = deployment
+
     return PlanReport(
         id=plan.id,
         workspace=workspace,

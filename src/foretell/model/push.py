@@ -1,4 +1,9 @@
-"""Compare the plans of two pushes."""
+"""Find the targets whose results have changed since the previous push to a pull request.
+
+A *target* is one deployment on one cluster or Terraform workspace. The previous plan may have
+expired, so a server keeps one digest per target for the last two commits, and compares those.
+Changing the input of `_digest_target` makes every target look altered on the next push.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -6,7 +11,6 @@ from dataclasses import dataclass, field
 from foretell.model.digest import digest
 from foretell.model.revision import is_same_commit
 from foretell.model.rollup import TargetRollup
-from foretell.model.state import ResultState
 from foretell.model.summary_text import (
     describe_changes,
     explain_missing_result,
@@ -29,10 +33,14 @@ class PlannedCommit:
 
 @dataclass(frozen=True, slots=True)
 class PushChanges:
-    """How a plan differs from the plan of `commit`, the previous head of the pull request.
+    """The differences between a plan and the plan of the previous push.
 
-    `new`, `gone` and `altered` are names of targets. `same` counts the targets whose result is the
-    same in both plans.
+    Attributes:
+        commit: The previous head of the pull request.
+        new: The names of the targets that only the latest plan has.
+        gone: The names of the targets that only the previous plan has.
+        altered: The names of the targets whose results differ.
+        same: The number of targets whose results are equal.
     """
 
     commit: str
@@ -65,36 +73,33 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
     """Compare the plans of the last two commits, given newest first. None if there are fewer."""
     if len(commits) < 2:
         return None
-    latest, older = commits[0].digests, commits[1].digests
+
+    latest, previous = commits[:2]
+    old = previous.digests
+    new = latest.digests
     return PushChanges(
-        commit=commits[1].commit,
-        new=tuple(name for name in latest if name not in older),
-        gone=tuple(name for name in older if name not in latest),
-        altered=tuple(name for name in latest if name in older and older[name] != latest[name]),
-        same=sum(older.get(name) == value for name, value in latest.items()),
+        commit=previous.commit,
+        new=tuple(name for name in new if name not in old),
+        gone=tuple(name for name in old if name not in new),
+        altered=tuple(name for name in new if name in old and old[name] != new[name]),
+        same=sum(old.get(name) == new[name] for name in new),
     )
 
 
 def _digest_target(rollup: TargetRollup, commit: str) -> str:
-    """Return a short digest of a target's status, diffs and verdicts, to compare two plans."""
-    results = [_make_result_key(result) for result in rollup.results]
-    verdicts = [
-        (
-            verdict.policy,
-            verdict.rule,
-            verdict.status,
-            [denial.message for denial in verdict.denials],
-        )
-        for verdict in rollup.verdicts
-    ]
+    results = []
+    for result in rollup.results:
+        # Prefer the diff: the hash may be an HMAC, which depends on its key as well as the content.
+        content = result.diff if result.diff is not None else result.content_hash
+        results.append((result.kind, result.has_changes, content))
+
+    verdicts = []
+    for verdict in rollup.verdicts:
+        messages = [denial.message for denial in verdict.denials]
+        verdicts.append((verdict.policy, verdict.rule, verdict.status, messages))
+
     # Ignore the commit hash in messages, because it differs with each push.
     reason = explain_missing_result(rollup).replace(commit, "")
-    value = digest("planned1", rollup.status, describe_changes(rollup), reason, results, verdicts)
-    return value.partition(":")[2][:_DIGEST_DIGITS]
-
-
-def _make_result_key(result: ResultState) -> tuple[object, ...]:
-    """Return the fields by which the results of two plans are compared."""
-    # Prefer the diff: the hash may be an HMAC, which depends on its key as well as the content.
-    content = result.diff if result.diff is not None else result.content_hash
-    return (result.kind, result.has_changes, content)
+    parts = (rollup.status, describe_changes(rollup), reason, results, verdicts)
+    _, _, hex_digits = digest("planned1", *parts).partition(":")
+    return hex_digits[:_DIGEST_DIGITS]

@@ -1,4 +1,10 @@
-"""Build selectors for targets."""
+"""Build a CEL selector for some of a plan's targets, such as those that need a deploy.
+
+A *target* is one resource (a cluster or Terraform workspace) in one environment. This selects all
+of staging, and one production cluster:
+
+    environment.name == "staging" || (environment.name == "prod" && resource.identifier in ["eu"])
+"""
 
 import json
 from collections.abc import Callable, Sequence
@@ -26,19 +32,21 @@ def build_selector(
     *,
     list_resources: bool = False,
 ) -> str | None:
-    """Return a CEL expression for the targets that match `predicate`, or None if it's too long.
+    """Return a selector for the targets that match `predicate`, or None if it's too long.
 
-    `targets` are all targets of one plan, in the order of `aggregate_targets`. If all targets in
-    an environment match, the expression names only the environment. Set `list_resources` to
-    prevent that if the plan selects only some resources.
+    Args:
+        targets: All targets of one plan, sorted by environment as `aggregate_targets` returns them.
+        list_resources: List the resources even if all targets of an environment match. Set this
+            if the plan covers only some resources, or the selector would match unplanned ones too.
     """
     clauses = []
     for environment, group in groupby(targets, key=lambda rollup: rollup.target.environment_name):
         rollups = list(group)
         clause = f"environment.name == {_quote_cel(environment)}"
         selected = [rollup.target for rollup in rollups if predicate(rollup)]
-        # Selectors see only the inventory, so an application that it doesn't list is found by its
-        # cluster.
+
+        # Selectors only match resources in the inventory (`foretell.yaml`). For an application
+        # that was discovered inside a cluster, select that cluster.
         identifiers = dict.fromkeys(
             _quote_cel(target.cluster or target.resource_identifier) for target in selected
         )
@@ -46,6 +54,7 @@ def build_selector(
             clauses.append(clause)
         elif identifiers:
             clauses.append(f"({clause} && resource.identifier in [{', '.join(identifiers)}])")
+
     if not clauses:
         return "false"
     selector = " || ".join(clauses)

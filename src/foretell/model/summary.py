@@ -1,4 +1,8 @@
-"""Summarize a plan: counts, one line of text, the conclusion of checks, and the exit code."""
+"""Count a plan's targets, changed objects and policy denials.
+
+A *target* is one deployment on one cluster or Terraform workspace, and a `TargetRollup` combines
+its results. All reports and the exit code use the counts from `summarize`, so they always agree.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -40,12 +44,21 @@ class ResourceCounts:
 
     def __add__(self, other: "ResourceCounts") -> "ResourceCounts":
         return ResourceCounts(
-            self.add + other.add,
-            self.modify + other.modify,
-            self.delete + other.delete,
-            self.kept + other.kept,
-            self.unapplied + other.unapplied,
+            add=self.add + other.add,
+            modify=self.modify + other.modify,
+            delete=self.delete + other.delete,
+            kept=self.kept + other.kept,
+            unapplied=self.unapplied + other.unapplied,
         )
+
+
+_COUNTS_BY_ACTION = {
+    Action.ADD: ResourceCounts(add=1),
+    Action.MODIFY: ResourceCounts(modify=1),
+    Action.DELETE: ResourceCounts(delete=1),
+    Action.REPLACE: ResourceCounts(add=1, delete=1),
+    Action.NO_OP: ResourceCounts(),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +71,15 @@ class LineCounts:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Counts over all targets of a plan; each target is in exactly one category.
+    """The counts of a plan. The attributes named after a `TargetCategory` add up to `total`.
 
-    `violations` counts the denials of all rules. `blocking` counts the denials and the findings
-    that fail the check, and `overridden` those that enough people have overridden.
-    `validation_errors` counts rules that failed to evaluate, which fail the check too. `unaffected`
-    counts those of the `unchanged` targets that weren't rendered, because no input changed.
+    Attributes:
+        violations: Denials by policy rules, including advisory and overridden ones.
+        blocking: Denials that fail the CI check, by policy rules or by built-in checks.
+        overridden: Denials that enough people have overridden.
+        validation_errors: Rules that couldn't be evaluated. These fail the CI check too.
+        suppressed: Objects whose changes all match ignore rules.
+        unaffected: The `unchanged` targets that weren't rendered, because no input changed.
     """
 
     total: int = 0
@@ -89,6 +105,7 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
     categories = Counter(map(classify_target, targets))
     verdicts = [verdict for target in targets for verdict in target.verdicts]
     results = [result for target in targets for result in target.results]
+
     return Summary(
         total=len(targets),
         changed=categories[TargetCategory.CHANGED],
@@ -120,10 +137,16 @@ def classify_target(target: TargetRollup) -> TargetCategory:
         return TargetCategory.ERRORED
     if target.has_changes is not None:
         return TargetCategory.CHANGED if target.has_changes else TargetCategory.UNCHANGED
-    statuses = {agent.status for agent in target.agents if agent.has_changes is None}
-    return (
-        TargetCategory.UNSUPPORTED if statuses == {Status.UNSUPPORTED} else TargetCategory.UNKNOWN
-    )
+
+    inconclusive_statuses = {agent.status for agent in target.agents if agent.has_changes is None}
+    if inconclusive_statuses == {Status.UNSUPPORTED}:
+        return TargetCategory.UNSUPPORTED
+    return TargetCategory.UNKNOWN
+
+
+def count_denials(verdict: Verdict) -> int:
+    """Count the denials of a verdict. A rule that denies without a reason counts as one."""
+    return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
 
 
 def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
@@ -132,18 +155,11 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
     for change in changes:
         if not change.is_applied:
             total += ResourceCounts(unapplied=1)
+        elif change.is_kept:
+            total += ResourceCounts(kept=1)
         else:
-            total += ResourceCounts(kept=1) if change.is_kept else _COUNTS_BY_ACTION[change.action]
+            total += _COUNTS_BY_ACTION[change.action]
     return total
-
-
-_COUNTS_BY_ACTION = {
-    Action.ADD: ResourceCounts(add=1),
-    Action.MODIFY: ResourceCounts(modify=1),
-    Action.DELETE: ResourceCounts(delete=1),
-    Action.REPLACE: ResourceCounts(add=1, delete=1),
-    Action.NO_OP: ResourceCounts(),
-}
 
 
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
@@ -154,14 +170,14 @@ def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
 
 
 ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
-"""Kind, name, action, tags, changed fields, and a number (1, 2, …) for repeats within a target."""
+"""An opaque key from `ChangeKeys.assign`."""
 
 
 class ChangeKeys:
     """Gives equal changes on different targets the same key."""
 
     def __init__(self) -> None:
-        self._by_diff: dict[str, tuple[tuple[FieldChange, ...], str]] = {}
+        self._cache: dict[str, tuple[tuple[FieldChange, ...], str]] = {}
 
     def assign(
         self, changes: Iterable[ResourceChange]
@@ -173,18 +189,19 @@ class ChangeKeys:
         """
         counts = Counter[object]()
         for change in changes:
-            key = (change.kind, change.name, change.action, change.tags, self._get_content(change))
+            content_key = self._get_content_key(change)
+            key = (change.kind, change.name, change.action, change.tags, content_key)
             counts[key] += 1
             yield (*key, counts[key]), change
 
-    def _get_content(self, change: ResourceChange) -> str:
-        """Return `content_key`. Most targets have identical changes, so it's computed only once."""
-        fields, content = self._by_diff.get(change.diff, (None, ""))
-        if fields != change.fields:
-            _, content = self._by_diff[change.diff] = change.fields, change.content_key
-        return content
+    def _get_content_key(self, change: ResourceChange) -> str:
+        """Return `change.content_key` from a cache, as most targets have identical changes."""
+        # Look up by diff, because `fields` can hold unhashable values.
+        if change.diff in self._cache:
+            cached_fields, cached_key = self._cache[change.diff]
+            if cached_fields == change.fields:
+                return cached_key
 
-
-def count_denials(verdict: Verdict) -> int:
-    """Count the denials of a verdict. A rule that denies without a reason counts as one."""
-    return max(len(verdict.denials), 1) if verdict.status is VerdictStatus.DENIED else 0
+        content_key = change.content_key
+        self._cache[change.diff] = (change.fields, content_key)
+        return content_key

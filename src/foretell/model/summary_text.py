@@ -1,4 +1,8 @@
-"""Phrases that all report formats share."""
+"""Phrases that all report formats share: counts, statuses, overrides and names of targets.
+
+A *target* is one deployment on one *resource* (a cluster or Terraform workspace), and a
+`TargetRollup` combines its results. The phrases are plain text, which callers must escape.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -31,35 +35,34 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
     """Summarize a plan in one line: `2 of 4 targets affected (1 resource modified), 1 errored`."""
     if not summary.total:
         return "no target selected"
+
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
-    resource_counts = _describe_resource_counts(count_distinct_changes(targets))
+    if counts := describe_counts(count_distinct_changes(targets)):
+        # Only the first count gets a noun: `1 resource added, 2 modified`.
+        first_count, _, rest = counts.partition(" ")
+        noun = "resource" if first_count == "1" else "resources"
+        line += f" ({first_count} {noun} {rest})"
+    return ", ".join([line, *_list_problems(targets, summary)])
+
+
+def _list_problems(targets: Sequence[TargetRollup], summary: Summary) -> list[str]:
     verdicts = (verdict for target in targets for verdict in target.verdicts)
     failures = sum(count_denials(verdict) for verdict in verdicts if verdict.is_finding)
-    violations = summary.violations
-    has_several_errors = summary.validation_errors > 1
-    noun = "objects" if summary.suppressed > 1 else "object"
-    problems = [
-        f"{count} {label}"
-        for count, label in (
-            (summary.errored, "errored"),
-            (summary.unknown, "unknown"),
-            (summary.unsupported, "not supported"),
-            (summary.computing, describe_unsettled(targets)),
-            (failures, "changes will fail" if failures > 1 else "change will fail"),
-            (violations, "violations" if violations > 1 else "violation"),
-            (summary.overridden, "overridden"),
-            (summary.validation_errors, "rules errored" if has_several_errors else "rule errored"),
-            (summary.suppressed, f"{noun} with only suppressed changes"),
-        )
-        if count
-    ]
-    return ", ".join([f"{line} ({resource_counts})" if resource_counts else line, *problems])
+    rules = "rules" if summary.validation_errors > 1 else "rule"
+    objects = "objects" if summary.suppressed > 1 else "object"
 
-
-def _describe_resource_counts(counts: ResourceCounts) -> str:
-    """List the counts with a noun after the first one: `1 resource added, 2 modified`."""
-    count, _, remainder = describe_counts(counts).partition(" ")
-    return f"{count} {'resource' if count == '1' else 'resources'} {remainder}" if remainder else ""
+    problems = (
+        (summary.errored, "errored"),
+        (summary.unknown, "unknown"),
+        (summary.unsupported, "not supported"),
+        (summary.computing, describe_unsettled(targets)),
+        (failures, "changes will fail" if failures > 1 else "change will fail"),
+        (summary.violations, "violations" if summary.violations > 1 else "violation"),
+        (summary.overridden, "overridden"),
+        (summary.validation_errors, f"{rules} errored"),
+        (summary.suppressed, f"{objects} with only suppressed changes"),
+    )
+    return [f"{count} {label}" for count, label in problems if count]
 
 
 def describe_counts(counts: ResourceCounts) -> str:
@@ -81,6 +84,7 @@ def describe_changes(target: TargetRollup) -> str:
         return describe_counts(count_changes(target.resources)) or "Changed"
     if target.is_stopped:
         return "Partly planned" if target.results else "Not planned"
+
     suppressed_count = sum(result.suppressed for result in target.results)
     if suppressed_count and category is TargetCategory.UNCHANGED:
         return f"{_CATEGORY_LABELS[category]} ({suppressed_count} suppressed)"
@@ -88,12 +92,12 @@ def describe_changes(target: TargetRollup) -> str:
 
 
 def describe_unsettled(targets: Iterable[TargetRollup]) -> str:
-    """Return the label of unsettled targets: `computing`, or `unfinished` in a failed plan."""
+    """Label the targets that haven't finished: `computing`, or `unfinished` in a failed plan."""
     return "unfinished" if any(target.is_stopped for target in targets) else "computing"
 
 
 def describe_unaffected(summary: Summary | None) -> str:
-    """Return the line that stands for all unaffected targets, or "" if there are none."""
+    """Return a sentence that counts the targets whose inputs are unchanged, or "" if none are."""
     if summary is None or not summary.unaffected:
         return ""
     other = "other " if summary.unaffected < summary.total else ""
@@ -124,13 +128,18 @@ def describe_overrides(verdict: Verdict) -> str:
 
 
 def format_target_name(rollup: TargetRollup) -> str:
-    """Return the name of a target in reports, such as `production / us-east-1`, not escaped."""
-    if rollup.assumptions and ASSUMED in (rollup.deployment, rollup.target.environment_name):
-        return rollup.target.resource_name
-    if rollup.deployment and rollup.deployment == rollup.target.resource_name:
-        return f"{rollup.deployment} / {rollup.target.environment_name}"
-    name = f"{rollup.target.environment_name} / {rollup.target.resource_name}"
-    return f"{rollup.deployment} / {name}" if rollup.deployment else name
+    """Return `[DEPLOYMENT / ]ENVIRONMENT / RESOURCE`, without placeholders or repetition."""
+    deployment = rollup.deployment
+    environment = rollup.target.environment_name
+    resource = rollup.target.resource_name
+
+    if rollup.assumptions and ASSUMED in (deployment, environment):
+        return resource
+    if not deployment:
+        return f"{environment} / {resource}"
+    if deployment == resource:
+        return f"{deployment} / {environment}"
+    return f"{deployment} / {environment} / {resource}"
 
 
 def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
