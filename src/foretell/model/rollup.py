@@ -1,6 +1,16 @@
-"""Aggregate states: from results to agents, and from agents to targets.
+"""Combine the results of each target into one status and one `has_changes`: its *rollup*.
 
-`has_changes` is True, False or None (unknown). Unknown must never be reported as "no changes".
+A *target* is one deployment on one cluster or Terraform workspace. Several *agents* (plug-ins such
+as `helm`) can plan it, and each can return several results. The worst status wins. `has_changes` is
+True, False or None (unknown), and unknown must never become "no changes" (ADR 6):
+
+    first agent         second agent       target
+    completed, False    completed, True    completed, True
+    completed, False    errored, None      errored, None
+    completed, True     errored, None      errored, True
+
+Each application in a GitOps cluster is a target too, with the cluster as its parent. The entry
+point is `aggregate_targets`.
 """
 
 from collections import Counter, defaultdict
@@ -22,26 +32,8 @@ from foretell.model.state import (
 from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"
-"""The deployment or environment of a source that is rendered on its own, and has none."""
+"""The placeholder deployment or environment of a chart or directory that is rendered standalone."""
 _STATUSES_BY_SEVERITY = (Status.COMPLETED, Status.UNSUPPORTED, Status.COMPUTING, Status.ERRORED)
-
-
-def find_worst_status(statuses: Iterable[Status]) -> Status:
-    """Return the worst status: errored > computing > unsupported > completed."""
-    return max(statuses, key=_STATUSES_BY_SEVERITY.index, default=Status.COMPLETED)
-
-
-def are_settled(statuses: Iterable[Status]) -> bool:
-    """Return whether all statuses are final."""
-    return all(status is not Status.COMPUTING for status in statuses)
-
-
-def aggregate_has_changes(flags: Iterable[bool | None]) -> bool | None:
-    """Return True if any flag is True, else None if any is None, else False."""
-    seen = set(flags)
-    if True in seen:
-        return True
-    return None if None in seen else False
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +47,14 @@ class AgentRollup:
 
 @dataclass(frozen=True, slots=True)
 class TargetRollup:
-    """The state of one target over all its agents.
+    """The combined state of all agents of one target.
 
-    `is_stopped` means that the plan failed or was canceled before this target had settled.
-    `deployment` is the name of its deployment in a report on several deployments, else "".
+    Attributes:
+        settled: No agent is still computing.
+        reason: The error code of the first agent with the worst status.
+        message: The message of that agent.
+        is_stopped: The plan failed or was canceled before this target had settled.
+        deployment: The deployment's name in a report on several deployments, else "".
     """
 
     target: TargetState
@@ -73,14 +69,17 @@ class TargetRollup:
 
     @property
     def is_affected(self) -> bool:
-        """Return False if every agent has proven that the commit can't change this target."""
+        """False if every agent has proven that the commit can't change this target."""
         return not self.agents or any(
             agent.invocation.evidence.is_affected for agent in self.agents
         )
 
     @property
     def is_undeployed(self) -> bool:
-        """Return whether it may differ from what is deployed, but not due to the pull request."""
+        """Whether all differences come from the base branch, which isn't deployed yet.
+
+        Reports list such a target apart from the pull request's changes, unless a rule blocks it.
+        """
         differing = [agent for agent in self.agents if agent.has_changes is not False]
         return (
             bool(differing)
@@ -90,27 +89,29 @@ class TargetRollup:
 
     @property
     def results(self) -> tuple[ResultState, ...]:
-        """Return the results of all agents."""
+        """The results of all agents."""
         return tuple(result for agent in self.agents for result in agent.invocation.results)
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:
-        """Return the results of all agents, without those that are only information."""
-        return tuple(item for agent in self.agents for item in agent.invocation.deciding_results)
+        """The results, except for Helm values that are proven to change no object."""
+        return tuple(
+            result for agent in self.agents for result in agent.invocation.deciding_results
+        )
 
     @property
     def resources(self) -> tuple[ResourceChange, ...]:
-        """Return the changed objects of all results."""
+        """The changed objects of all results."""
         return tuple(change for result in self.results for change in result.resources)
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """Return the findings of all results, the worst first."""
+        """The findings of the built-in checks, the worst first."""
         return sort_findings(finding for result in self.results for finding in result.findings)
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:
-        """Return the diagnostics of all agents."""
+        """Everything that the agents couldn't determine, or had to assume."""
         return tuple(
             diagnostic
             for agent in self.agents
@@ -119,17 +120,17 @@ class TargetRollup:
 
     @property
     def names(self) -> TargetNames | None:
-        """Return what discovery calls it, or for an application, the target that has planned it."""
-        return next((item.evidence.names for item in self.target.invocations), None)
+        """The names from auto-discovery, if any. An application has those of its cluster."""
+        return next((invocation.evidence.names for invocation in self.target.invocations), None)
 
     @property
     def has_crashed(self) -> bool:
-        """Return whether a bug or the machine has ended one of its invocations."""
+        """Whether a bug or a machine failure ended one of its agents."""
         return any(invocation.has_crashed for invocation in self.target.invocations)
 
     @property
     def changed_files(self) -> frozenset[str]:
-        """Return the changed files that its agents are known to read."""
+        """The changed files that its agents are known to read."""
         paths = set[str]()
         for invocation in self.target.invocations:
             paths.update(invocation.evidence.changed_files or ())
@@ -137,12 +138,12 @@ class TargetRollup:
 
     @property
     def uses(self) -> tuple[SourceUse, ...]:
-        """Return what its Flux and Argo CD objects do with the changed files."""
+        """The use of the changed files by each of its Flux and Argo CD objects."""
         return tuple(use for agent in self.agents for use in agent.invocation.evidence.uses)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
-        """Return a sentence for each assumption on which it was rendered."""
+        """A sentence for each assumption that was needed to render the target."""
         return tuple(
             describe_diagnostics(
                 diagnostic for diagnostic in self.diagnostics if diagnostic.is_assumption
@@ -151,12 +152,12 @@ class TargetRollup:
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """Return the verdicts of all rules."""
+        """The verdicts of all policy rules."""
         return tuple(verdict for agent in self.agents for verdict in agent.invocation.verdicts)
 
     @property
     def diff(self) -> str | None:
-        """Return the joined diffs of the deciding results, None if there is none."""
+        """The concatenated diffs that count as changes, or None if there are none."""
         diffs = []
         for result in self.deciding_results:
             if result.diff and not result.is_only_information:
@@ -164,20 +165,20 @@ class TargetRollup:
         return "".join(diffs) if diffs else None
 
 
-def aggregate_agent(invocation: InvocationState) -> AgentRollup:
-    """Aggregate the results of one agent. Missing results count as unknown."""
-    change_flags = [result.has_changes for result in invocation.deciding_results]
-    status = find_worst_status(
-        [invocation.status, *(result.status for result in invocation.results)]
-    )
-    if status is not Status.COMPLETED or not change_flags:
-        change_flags.append(None)
-    return AgentRollup(invocation, status, aggregate_has_changes(change_flags))
+def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...]:
+    """Return the rollups of all targets of a plan, sorted by environment and resource."""
+    ordered = sorted(_qualify_application_names(targets), key=_get_sort_key)
+    return tuple(map(aggregate_target, ordered))
 
 
 def aggregate_target(target: TargetState) -> TargetRollup:
-    """Aggregate a target's agents. Use the reason and message of the one with the worst status."""
-    target = _withhold_approvals(target)
+    """Combine the agents of one target."""
+    # A blocked plan must not be applied. Its approval hash is removed here, and not in storage, so
+    # that an override can bring it back (ADR 32).
+    verdicts = (verdict for invocation in target.invocations for verdict in invocation.verdicts)
+    if any(verdict.blocks for verdict in verdicts):
+        target = remove_approvals(target)
+
     agents = tuple(aggregate_agent(invocation) for invocation in target.invocations)
     status = find_worst_status(agent.status for agent in agents)
     has_changes = aggregate_has_changes(agent.has_changes for agent in agents)
@@ -194,36 +195,66 @@ def aggregate_target(target: TargetState) -> TargetRollup:
     )
 
 
-def _withhold_approvals(target: TargetState) -> TargetState:
-    """Remove the hashes that could apply a result, if a rule blocks the target."""
-    verdicts = (verdict for invocation in target.invocations for verdict in invocation.verdicts)
-    return remove_approvals(target) if any(verdict.blocks for verdict in verdicts) else target
+def aggregate_agent(invocation: InvocationState) -> AgentRollup:
+    """Aggregate the results of one agent. Missing results count as unknown."""
+    change_flags = [result.has_changes for result in invocation.deciding_results]
+    status = find_worst_status(
+        [invocation.status, *(result.status for result in invocation.results)]
+    )
+    if status is not Status.COMPLETED or not change_flags:
+        change_flags.append(None)
+    return AgentRollup(invocation, status, aggregate_has_changes(change_flags))
 
 
-def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...]:
-    """Aggregate all targets of a plan, ordered by environment and resource.
+def aggregate_has_changes(flags: Iterable[bool | None]) -> bool | None:
+    """Return True if any flag is True, else None if any is None, else False."""
+    seen = set(flags)
+    if True in seen:
+        return True
+    return None if None in seen else False
 
-    In an environment with several clusters, an application is named `CLUSTER/NAME`, unless the
-    inventory names it.
-    """
+
+def find_worst_status(statuses: Iterable[Status]) -> Status:
+    """Return the worst status: errored > computing > unsupported > completed."""
+    return max(statuses, key=_STATUSES_BY_SEVERITY.index, default=Status.COMPLETED)
+
+
+def are_settled(statuses: Iterable[Status]) -> bool:
+    """Return whether all statuses are final."""
+    return all(status is not Status.COMPUTING for status in statuses)
+
+
+def _qualify_application_names(targets: Sequence[TargetState]) -> Iterator[TargetState]:
+    """Rename discovered applications to `CLUSTER/NAME` in environments with several clusters."""
     cluster_counts = Counter(
         (target.deployment, target.environment_name) for target in targets if not target.parent_id
     )
-    names = {target.id: target.resource_name for target in targets}
+    names_by_id = {target.id: target.resource_name for target in targets}
 
-    def add_cluster_name(target: TargetState) -> TargetState:
-        if not target.cluster or cluster_counts[target.deployment, target.environment_name] < 2:
-            return target
-        cluster = names.get(target.parent_id or target.id, target.cluster)
-        name = cluster + target.resource_identifier.removeprefix(target.cluster)
-        return replace(target, resource_name=name)
+    for target in targets:
+        if target.cluster and cluster_counts[target.deployment, target.environment_name] > 1:
+            # The identifier `clusters/eu/web`, in a cluster named `eu`, gives `eu/web`.
+            cluster_name = names_by_id.get(target.parent_id or target.id, target.cluster)
+            suffix = target.resource_identifier.removeprefix(target.cluster)
+            yield replace(target, resource_name=cluster_name + suffix)
+        else:
+            yield target
 
-    named_targets = map(add_cluster_name, targets)
-    return tuple(map(aggregate_target, sorted(named_targets, key=_get_sort_key)))
+
+def _get_sort_key(target: TargetState) -> tuple[str, ...]:
+    return (
+        target.environment_name,
+        target.resource_name,
+        target.resource_identifier,
+        target.deployment,
+    )
 
 
 def arrange_targets(targets: Iterable[TargetRollup]) -> tuple[TargetRollup, ...]:
-    """Sort the targets of several rounds. An application whose cluster is missing is standalone."""
+    """Sort separately planned targets into one report.
+
+    An application whose cluster isn't among them becomes a top-level target.
+    """
     rollups = sorted(targets, key=lambda rollup: _get_sort_key(rollup.target))
     ids = {rollup.target.id for rollup in rollups}
     return tuple(
@@ -242,32 +273,31 @@ def detach_application(rollup: TargetRollup) -> TargetRollup:
 def group_applications(
     targets: Sequence[TargetRollup],
 ) -> list[tuple[TargetRollup, Sequence[TargetRollup]]]:
-    """Return the targets that are known since the fan-out, in order, each with its applications."""
-    applications = defaultdict(list)
+    """Return the top-level targets in order, each with its applications."""
+    by_parent = defaultdict(list)
     for rollup in targets:
-        applications[rollup.target.parent_id].append(rollup)
-    return [(rollup, applications[rollup.target.id]) for rollup in applications[None]]
+        by_parent[rollup.target.parent_id].append(rollup)
+    top_level = by_parent[None]
+    return [(rollup, by_parent[rollup.target.id]) for rollup in top_level]
 
 
 def select_affected(targets: Iterable[TargetRollup]) -> list[TargetRollup]:
-    """Return the targets that reports list. They only count the unaffected ones."""
+    """Return the targets that the commit may affect. Reports only count the others."""
     return [rollup for rollup in targets if rollup.is_affected]
 
 
-def _get_sort_key(target: TargetState) -> tuple[str, ...]:
-    return (
-        target.environment_name,
-        target.resource_name,
-        target.resource_identifier,
-        target.deployment,
-    )
-
-
 def pair_findings_with_files(rollup: TargetRollup) -> Iterator[tuple[Finding, str]]:
-    """Yield each finding to annotate, with the file of its object or of another changed object."""
+    """Yield each finding to annotate in the pull request, with the file to attach it to."""
     files = {change.title: change.file for change in rollup.resources if change.file}
+    first_file = next(iter(files.values()), None)
+
     for finding in rollup.findings:
         is_note = finding.severity is Severity.NOTE
-        file = files.get(finding.object) or (None if is_note else next(iter(files.values()), None))
-        if file and not (is_note and finding.check in (Check.RESTART, Check.NOT_CHECKED)):
-            yield finding, file
+        if is_note and finding.check in (Check.RESTART, Check.NOT_CHECKED):
+            continue
+
+        if finding.object in files:
+            yield finding, files[finding.object]
+        elif first_file and not is_note:
+            # The broken object may itself be unchanged, like a Deployment whose Secret is deleted.
+            yield finding, first_file

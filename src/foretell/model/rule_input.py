@@ -1,4 +1,8 @@
-"""Build the input of policy rules."""
+"""Build the `input` document of Rego policy rules (see docs/reference/policy-input.md).
+
+Users' rules depend on these keys. In Rego, a missing key is undefined and not an error, so renaming
+one makes those rules silently stop denying.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
@@ -19,7 +23,7 @@ RESERVED_INPUT_KEYS = frozenset(
         "findings",
     }
 )
-"""Top-level keys of the policy document that can't be names of kinds."""
+"""The fixed top-level keys. Each kind of result is a key too, so it can't have these names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +54,11 @@ def build_rule_input(
 
 
 def _finding_to_dict(finding: Finding) -> dict[str, Any]:
-    # Without the former key of `validator`, a rule that reads it would silently stop denying.
+    # `judge` is the former name of `validator`, which existing rules may still read.
     return asdict(finding) | {"severity": finding.severity.value, "judge": finding.validator}
 
 
 def _document_to_dict(document: KindDocument) -> dict[str, Any]:
-    """Return one kind of result, such as the manifests, as policy rules receive it."""
     return {
         "current": document.current,
         "proposed": document.proposed,

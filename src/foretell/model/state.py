@@ -1,4 +1,12 @@
-"""The stored state of targets."""
+"""The recorded state of a plan's targets, from which `rollup.py` derives their status.
+
+    TargetState             one deployment on one resource, such as a cluster
+    └── InvocationState     one agent that plans the target, such as `helm`
+        ├── ResultState     one kind of diff, such as `values` or `manifest`
+        └── Verdict         one policy rule's decision
+
+A server loads these from its database, and a local plan builds them in memory.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -35,7 +43,7 @@ class ResultState(KindChanges):
 
     @property
     def is_only_information(self) -> bool:
-        """Whether its diff isn't a change, as for an Application that only gets a new revision."""
+        """Whether the diff changes nothing, as when an Application only gets a new revision."""
         return self.has_changes is False and not self.resources
 
     @classmethod
@@ -61,10 +69,12 @@ class ResultState(KindChanges):
 
 @dataclass(frozen=True, slots=True)
 class InvocationState:
-    """One invocation. `results` is empty until the agent has finished.
+    """One agent's work on one target.
 
-    `seconds` is the time from its first attempt until the agent finished. It's set only if the
-    invocation was loaded from the database.
+    Attributes:
+        reason: A machine-readable code for `message`, such as `timeout`.
+        results: Empty until the agent has finished.
+        seconds: The time from the first attempt to the end. Set only when loaded from the database.
     """
 
     id: InvocationId
@@ -79,24 +89,33 @@ class InvocationState:
 
     @property
     def has_crashed(self) -> bool:
-        """Whether a bug or the machine ended it. Nothing is then known about what it reads."""
+        """Whether a bug or a machine failure ended it, so that the files it reads are unknown."""
         return self.status is Status.ERRORED and self.reason in CRASH_REASONS
 
     @property
     def deciding_results(self) -> tuple[ResultState, ...]:
-        """Return the results, without Helm values if the objects are proven equal."""
-        others = tuple(result for result in self.results if result.kind != VALUES)
-        return others if {result.has_changes for result in others} == {False} else self.results
+        """The results that determine whether the target changes.
+
+        Edited Helm values don't count if the rendered objects are proven to stay the same.
+        """
+        rendered = tuple(result for result in self.results if result.kind != VALUES)
+        if rendered and all(result.has_changes is False for result in rendered):
+            return rendered
+        return self.results
 
 
 @dataclass(frozen=True, slots=True)
 class TargetState:
-    """One target. `change` is "new" or "removed" if the inventory adds or drops it, else "".
+    """One target. Each application that an agent finds in a GitOps cluster is a target too.
 
-    For an application, `parent_id` is the target whose agent planned it. If the inventory doesn't
-    list the application, `cluster` is the identifier of that target's resource. In the plan of a
-    whole repository, `deployment` is the slug of the target's deployment. `is_base_config` marks
-    the second plan of a target, with the config that the change replaces.
+    Attributes:
+        change: "new" or "removed" if an edit to the inventory (`foretell.yaml`) adds or drops the
+            target, else "".
+        parent_id: For an application, the target of its cluster.
+        cluster: For an application that isn't in the inventory, its cluster's resource identifier.
+        deployment: The deployment's slug. Set only in the plan of a whole repository.
+        is_base_config: A pull request that edits a target's config is planned with both configs.
+            This marks the copy that uses the base branch's.
     """
 
     id: TargetId
@@ -129,7 +148,7 @@ def strip_before_after(changes: Iterable[ResourceChange]) -> tuple[ResourceChang
 
 
 def remove_approvals(target: TargetState) -> TargetState:
-    """Return the target without the hashes that could apply its results."""
+    """Return the target without the hashes that would let `foretell apply` apply its results."""
 
     def withhold(result: ResultState) -> ResultState:
         return replace(result, approval="", content_hash="") if result.approval else result
@@ -144,7 +163,7 @@ def remove_approvals(target: TargetState) -> TargetState:
 def add_overrides(
     targets: Sequence[TargetState], overrides: Sequence[PlanOverride]
 ) -> tuple[TargetState, ...]:
-    """Add the overrides to the verdicts of the targets."""
+    """Attach each override (a person's acceptance of a denial) to the verdicts that it covers."""
     if not overrides:
         return tuple(targets)
     return tuple(_add_target_overrides(target, overrides) for target in targets)

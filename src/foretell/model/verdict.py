@@ -1,7 +1,12 @@
-"""The verdicts of rules on an invocation, and the document that the rules evaluate.
+"""Policy rules, and their verdicts on a planned change.
 
-A verdict is *passed* only if its rule was evaluated and denied nothing. A rule that fails to
-evaluate fails the check, and without rules there is no verdict.
+A *verdict* is one rule's decision on one target (a deployment on one cluster or Terraform
+workspace). `policy/` evaluates the Rego. This module selects the rules, and creates the verdicts
+that need no evaluation. By default, they fail closed: a rule that can't be evaluated blocks the
+change, and so does a mandatory rule that received only part of it.
+
+Failing *findings*, the results of Foretell's built-in checks, become verdicts too. They can then
+block a change and be overridden in the same way as a rule's denial.
 """
 
 from collections import defaultdict
@@ -30,6 +35,7 @@ from foretell.reasons import Reason
 
 FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
+_DIGEST_DIGITS = 32
 _INCOMPLETE = "the rule can't see all changes of this target"
 
 
@@ -43,10 +49,13 @@ class VerdictStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule of a policy. A denial of a `mandatory` rule fails the check.
+    """A rule, with the settings of its policy.
 
-    If `error` is set, the rule isn't evaluated, and gets an errored verdict with that message.
-    In place of `rego`, `conftest` can have the files of a directory of Conftest policies, by path.
+    Attributes:
+        mandatory: A denial blocks the change. Otherwise, it's advisory.
+        error: If set, the rule isn't evaluated, and gets an errored verdict with this message.
+        warns_if_incomplete: Warn instead of denying if the input lacks part of the change.
+        conftest: The contents of Conftest policy files by path, as an alternative to `rego`.
     """
 
     policy: str
@@ -77,10 +86,12 @@ class Denial:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The result of a rule. If it failed to evaluate, `message` says why.
+    """One rule's decision.
 
-    `overrides` has all recorded overrides, even if more people are required. `rule_digest`
-    identifies the version of the rule, so that a retry can tell whether the verdict is still valid.
+    Attributes:
+        message: The error, if the rule couldn't be evaluated.
+        overrides: All recorded overrides, even if they don't yet meet `override_requirement`.
+        rule_digest: The rule's version. A retry reuses the verdict only if this still matches.
     """
 
     policy: str
@@ -96,7 +107,7 @@ class Verdict:
 
     @property
     def is_finding(self) -> bool:
-        """Whether it stands for findings, which reports show in their own place."""
+        """Whether it comes from a built-in check. Reports list those apart from policy rules."""
         return self.policy == FINDINGS_POLICY
 
     @property
@@ -115,10 +126,15 @@ class Verdict:
         return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
 
     def list_digests(self) -> frozenset[str]:
-        """Return a short digest of each denial, and at least one. They cover the rule's version."""
+        """Return a digest of each denial, or a single digest if there are none.
+
+        Overrides are tied to these, so they lapse if the rule or a denial's message changes.
+        """
         rule = self.policy, self.rule, self.rule_digest, self.status
         messages = [denial.message for denial in self.denials] or [""]
-        return frozenset(digest("verdict1", rule, message)[-32:] for message in messages)
+        return frozenset(
+            digest("verdict1", rule, message)[-_DIGEST_DIGITS:] for message in messages
+        )
 
 
 def find_rules(
@@ -129,17 +145,14 @@ def find_rules(
     `matches` must return True if a selector reads a key that `scope` doesn't have. If a selector
     can't be evaluated, the policy's rules are returned with that error.
     """
-    rules = [rule for policy in policies for rule in _find_policy_rules(policy, scope, matches)]
+    rules: list[Rule] = []
+    for policy in policies:
+        try:
+            if matches(policy.selector, scope):
+                rules += list_rules(policy)
+        except InvalidRequest as error:
+            rules += list_rules(policy, f"cannot evaluate the policy's selector: {error.message}")
     return tuple(sorted(rules, key=lambda rule: (rule.policy, rule.name)))
-
-
-def _find_policy_rules(
-    policy: Policy, scope: Mapping[str, Any], matches: SelectorMatcher
-) -> tuple[Rule, ...]:
-    try:
-        return list_rules(policy) if matches(policy.selector, scope) else ()
-    except InvalidRequest as error:
-        return list_rules(policy, f"cannot evaluate the policy's selector: {error.message}")
 
 
 def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
@@ -163,11 +176,9 @@ def list_rules(policy: Policy, error: str = "") -> tuple[Rule, ...]:
 def evaluate_findings(
     results: Iterable[KindChanges], diagnostics: Iterable[Diagnostic] = ()
 ) -> tuple[Verdict, ...]:
-    """Return a mandatory denial for each check with a finding that fails. An admin can override.
-
-    A render with a placeholder or without its real deployer proves nothing, so its findings don't
-    deny. The exception is an error that occurs with any deployer.
-    """
+    """Return a denial for each built-in check that predicts a failure. An admin can override it."""
+    # If the render used guessed inputs, such as a placeholder value, the guess may have caused the
+    # finding. `REPAIRED` is exempt: it only means that the base revision couldn't be rendered.
     is_assumed = any(
         diagnostic.is_assumption and diagnostic.reason is not Reason.REPAIRED
         for diagnostic in diagnostics
@@ -175,15 +186,16 @@ def evaluate_findings(
 
     messages = defaultdict[str, list[str]](list)
     for finding in (finding for result in results for finding in result.findings):
+        # `RENDER_ERROR` marks an error that occurs however the source is deployed.
         is_proven = not is_assumed or finding.check == Check.RENDER_ERROR
         if finding.severity is Severity.FAILS and is_proven:
             messages[finding.check].append(finding.message)
 
     return tuple(
         Verdict(
-            FINDINGS_POLICY,
-            check,
-            VerdictStatus.DENIED,
+            policy=FINDINGS_POLICY,
+            rule=check,
+            status=VerdictStatus.DENIED,
             denials=tuple(map(Denial, texts)),
             override_requirement=OverrideRequirement(Role.ADMIN.value),
         )
@@ -193,21 +205,11 @@ def evaluate_findings(
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:
     """Return an errored verdict for each rule."""
-    return tuple(
-        Verdict(
-            policy=rule.policy,
-            rule=rule.name,
-            status=VerdictStatus.ERRORED,
-            mandatory=rule.mandatory,
-            message=message,
-            override_requirement=rule.override_requirement,
-        )
-        for rule in rules
-    )
+    return tuple(_make_verdict(rule, VerdictStatus.ERRORED, message) for rule in rules)
 
 
 def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
-    """Return the verdict on a target whose changes the rule hasn't seen completely."""
+    """Turn a mandatory rule's pass into a denial or warning, given that its input was partial."""
     if not rule.mandatory or verdict.status is not VerdictStatus.PASSED:
         return verdict
     if rule.warns_if_incomplete:
@@ -220,15 +222,27 @@ def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
 
 
 def make_skipped_verdict(rule: Rule) -> Verdict:
-    """Return the verdict on a target that may change, but that no agent has planned."""
-    (verdict,) = make_errored_verdicts([rule], rule.error)
-    if not rule.error:
-        verdict = require_complete_input(replace(verdict, status=VerdictStatus.PASSED), rule)
+    """Return the verdict on a target that may change, but wasn't planned, and so has no input."""
+    if rule.error:
+        verdict = _make_verdict(rule, VerdictStatus.ERRORED, rule.error)
+    else:
+        verdict = require_complete_input(_make_verdict(rule, VerdictStatus.PASSED), rule)
     return replace(verdict, rule_digest=rule.digest())
+
+
+def _make_verdict(rule: Rule, status: VerdictStatus, message: str = "") -> Verdict:
+    return Verdict(
+        policy=rule.policy,
+        rule=rule.name,
+        status=status,
+        mandatory=rule.mandatory,
+        message=message,
+        override_requirement=rule.override_requirement,
+    )
 
 
 def merge_verdicts(verdicts: Iterable[Verdict]) -> tuple[Verdict, ...]:
     """Return the worst verdict of each rule, sorted by policy and name."""
-    ranked = sorted(verdicts, key=lambda verdict: list(VerdictStatus).index(verdict.status))
-    worst = {(verdict.policy, verdict.rule): verdict for verdict in ranked}
+    worst_last = sorted(verdicts, key=lambda verdict: list(VerdictStatus).index(verdict.status))
+    worst = {(verdict.policy, verdict.rule): verdict for verdict in worst_last}
     return tuple(worst[key] for key in sorted(worst))
