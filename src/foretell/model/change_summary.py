@@ -1,11 +1,15 @@
-"""Summarize a change."""
+"""Summarize the change of one object in a line, such as `web: replicas 2 → 3 and 1 more`.
+
+The summary names the most dangerous field, as ranked by `impact.py`, and counts the others. In
+field paths, brackets hold a list element's name or index, or a quoted map key:
+`spec.containers[web].args[0]`, `data["app.conf"]`.
+"""
 
 import json
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Set
 from dataclasses import replace
-from typing import Any
 
-from foretell.model.change import Action, Impact, ResourceChange
+from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.images import FINAL_INDEX, describe_image_change
 from foretell.model.impact import (
     RANKS,
@@ -38,18 +42,12 @@ _PLACEHOLDER_PREFIXES = ("<", "(")
 def assess_change(change: ResourceChange) -> ResourceChange:
     """Return the change with its impact, and with a summary of its fields if it is an update.
 
-    Call it again after you change the action or a fact.
+    Both are stored, so call this again after replacing `action` or a flag such as `is_kept`.
     """
     if change.action is not Action.MODIFY:
         return replace(change, impact=determine_impact(change), summary="")
-    return assess_fields(change, change.fields)
-
-
-def assess_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> ResourceChange:
-    """Return the change with its impact and summary computed from `fields`."""
-    return replace(
-        change, impact=determine_impact(change, fields), summary=_summarize_fields(change, fields)
-    )
+    impact = determine_impact(change, change.fields)
+    return replace(change, impact=impact, summary=_summarize_fields(change))
 
 
 def describe_change(change: ResourceChange) -> str:
@@ -59,10 +57,10 @@ def describe_change(change: ResourceChange) -> str:
         return f"{change.short_title}{hook}: not applied"
     if change.summary:
         return f"{change.name}{hook}: {change.summary}"
-    is_no_op = change.action is Action.NO_OP
-    if change.is_kept or (is_no_op and change.is_forgotten):
+    if change.effect is Effect.KEPT:
         return f"{change.short_title}{hook} no longer managed"
-    if is_no_op and change.result_kind == PLAN_KIND:
+    if change.action is Action.NO_OP and change.result_kind == PLAN_KIND:
+        # In Terraform, this is a move or an import, for example.
         return f"{change.short_title}: {', '.join(change.tags) or 'other change'}"
     return f"{change.short_title}{hook} {PAST_TENSE.get(change.action, 'unchanged')}"
 
@@ -84,63 +82,89 @@ def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[s
     )
 
 
-def _summarize_fields(change: ResourceChange, fields: Sequence[FieldChange]) -> str:
-    """Name the most dangerous field and count the others: `image web:1 → web:2 and 2 more`.
-
-    Labels and annotations count only if nothing else changes.
-    """
+def _summarize_fields(change: ResourceChange) -> str:
+    """Name the most dangerous field and count the others: `image web:1 → web:2 and 2 more`."""
+    fields = change.fields
     if not fields:
         return ""
+
     kind_impact = classify_kind(change.kind)
     ranks = [RANKS[classify_field(field, kind_impact)] for field in fields]
-    worst = next(filter(sets_zero_replicas, fields), fields[ranks.index(min(ranks))])
-    major = [f for f, rank in zip(fields, ranks, strict=True) if rank < RANKS[Impact.METADATA]]
-    count = len({(field.path, field.text_line) for field in major or fields})
-    suffix = f" and {count - 1} more" if count > 1 else ""
+    # Scaling to zero stops the workload, so it outranks every other field.
+    scale_to_zero = next(filter(sets_zero_replicas, fields), None)
+    worst = scale_to_zero or fields[ranks.index(min(ranks))]
     # Omit the image's name if it only repeats the object's name.
-    return _describe_field_change(worst).replace(f"image {change.name} ", "image ") + suffix
+    summary = _describe_field_change(worst).replace(f"image {change.name} ", "image ")
+
+    # Labels and annotations count only if nothing else changes.
+    significant = [
+        field for field, rank in zip(fields, ranks, strict=True) if rank < RANKS[Impact.METADATA]
+    ]
+    locations = {(field.path, field.text_line) for field in significant or fields}
+    other_count = len(locations) - 1
+    return f"{summary} and {other_count} more" if other_count else summary
 
 
 def _describe_field_change(field: FieldChange) -> str:
-    """Return a phrase such as `replicas 2 → 3`, or `NAME changes` if values can't be shown."""
-    name, old, new = shorten_path(field.path), shorten_value(field.old), shorten_value(field.new)
+    """Return a phrase such as `replicas 2 → 3`, `delete added to verbs` or `rules reordered`."""
     *parents, last = split_path(field.path) or [""]
-    if last == ".name" and parents[-1].startswith("["):  # the name stands for its element
-        *parents, last = parents
-    is_element = last.startswith("[") and not last.startswith('["')
-    if is_element or field.action is FieldAction.MOVE:
-        name = shorten_path("".join(parents))
+    # Treat `users[bob].name` as the element `users[bob]`, to get `bob added to users`.
+    if last == ".name" and parents[-1].startswith("["):
+        last = parents.pop()
+    parent_path = "".join(parents)
     if field.action is FieldAction.MOVE:
-        return f"{name} reordered"
+        return f"{shorten_path(parent_path)} reordered"
+
+    is_list_element = last.startswith("[") and not last.startswith('["')
+    name = shorten_path(parent_path if is_list_element else field.path)
     if changes_image(field) and "/" in field.new:
         return f"{name} {describe_image_change(field.old, field.new)}"
+    return _describe_values(field, name, is_list_element=is_list_element)
+
+
+def _describe_values(field: FieldChange, name: str, *, is_list_element: bool) -> str:
+    old = shorten_value(field.old)
+    new = shorten_value(field.new)
     if old is None or new is None or old == new:
         return f"{name} changes"
-    if (is_element or field.text_line) and field.action is not FieldAction.MODIFY:
-        is_added = field.action is FieldAction.ADD
-        return f"{new} added to {name}" if is_added else f"{old} removed from {name}"
-    return f"{name} {_describe_values(field, old, new)}"
 
+    # The lines of a multi-line string are described like the elements of a list.
+    if is_list_element or field.text_line:
+        if field.action is FieldAction.ADD:
+            return f"{new} added to {name}"
+        if field.action is FieldAction.DELETE:
+            return f"{old} removed from {name}"
 
-def _describe_values(field: FieldChange, old: str, new: str) -> str:
     if field.old is None:
-        return f"set to {new}"
-    return f"removed (was {old})" if field.new is None else f"{old} → {new}"
+        return f"{name} set to {new}"
+    return f"{name} removed (was {old})" if field.new is None else f"{name} {old} → {new}"
 
 
 def shorten_path(path: str) -> str:
-    """Return the last two keys, such as `limits.memory`. Omit generic parents such as `spec`."""
-    parent, last = ["", "", *split_path(FINAL_INDEX.sub("", path))][-2:]
-    # `env[LOG_LEVEL].value` becomes `LOG_LEVEL`.
-    if last == ".value" and parent.startswith("[") and not FINAL_INDEX.fullmatch(parent):
+    """Return the last key of a field path, with its parent if that adds meaning.
+
+    >>> shorten_path("spec.containers[web].resources.limits.memory")
+    'limits.memory'
+    >>> shorten_path("spec.replicas")
+    'replicas'
+    >>> shorten_path("spec.containers[web].env[LOG_LEVEL].value")
+    'LOG_LEVEL'
+    """
+    segments = split_path(FINAL_INDEX.sub("", path))
+    last = segments[-1] if segments else ""
+    parent = segments[-2].removeprefix(".") if len(segments) > 1 else ""
+
+    is_in_named_element = parent.startswith("[") and not FINAL_INDEX.fullmatch(parent)
+    if last == ".value" and is_in_named_element:
         return parent.strip('["]')
-    parent, has_brackets = parent.removeprefix("."), "[" in parent + last
+
+    has_brackets = "[" in parent or "[" in last
     if parent and not has_brackets and parent not in _GENERIC_KEYS:
         return parent + last
     return last.removeprefix(".").strip('["]')
 
 
-def shorten_value(value: Any) -> str | None:
+def shorten_value(value: object) -> str | None:
     """Format a value for a summary.
 
     Returns None if the value can't be shown: it's a placeholder, isn't one line, or is too long.

@@ -2,16 +2,15 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.impact import changes_image
-from foretell.text.diff.fields import FieldChange
 from foretell.text.wording import shorten
 
 FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
+"""The list index at the end of a field path such as `args[2]`."""
 _IMAGE_OPTION = re.compile(r"(--[\w.-]+)=([\w-]+\.[\w.-]+/[\w./-]+:[\w.@:-]+)")
-"""An argument that tells an operator which image to run: `--reloader=quay.io/a/reloader:v1`."""
+"""An argument with an image for an operator to run: `--reloader=quay.io/a/reloader:v1`."""
 _MAX_VERSION_LENGTH = 30
 
 
@@ -21,45 +20,65 @@ def list_new_images(change: ResourceChange) -> Iterator[str]:
 
 
 def list_image_changes(change: ResourceChange) -> Iterator[tuple[str, str]]:
-    """Yield each image that an update replaces, and the new one."""
+    """Yield `(old, new)` for each replaced image, in image fields and in command-line options."""
     is_changed_hook = change.hook_phases and change.action is Action.MODIFY and change.is_applied
     if not (change.effect is Effect.UPDATED or is_changed_hook):
         return
+
     for field in filter(changes_image, change.fields):
         yield field.old, field.new
-    # An option that also moves within its list is one deleted and one added element.
-    old_images = _find_image_options((field, field.old) for field in change.fields)
-    new_images = _find_image_options((field, field.new) for field in change.fields)
+
+    # Pair options by name: one that also moves within `args` appears as two field changes, a
+    # deletion and an addition.
+    old_images = _find_image_options((field.path, field.old) for field in change.fields)
+    new_images = _find_image_options((field.path, field.new) for field in change.fields)
     for option, image in new_images.items():
-        if old_images.get(option, image) != image:
+        if option in old_images and old_images[option] != image:
             yield old_images[option], image
 
 
-def _find_image_options(values: Iterable[tuple[FieldChange, Any]]) -> dict[tuple[str, str], str]:
-    """Return the images in command-line options, by the path of their list and the option."""
-    return {
-        (FINAL_INDEX.sub("", field.path), match[1]): match[2]
-        for field, value in values
-        if FINAL_INDEX.search(field.path) and (match := _IMAGE_OPTION.fullmatch(str(value)))
-    }
+def _find_image_options(fields: Iterable[tuple[str, object]]) -> dict[tuple[str, str], str]:
+    """Return the images in command-line options, keyed by the list's path and the option.
 
-
-def describe_image_change(before: str, after: str) -> str:
-    """Return a short form such as `prometheus v3.8.0 → v3.14.0`.
-
-    If only the digest differs, show that: `web:v1 sha256:0a1b… → sha256:2c3d…`. Return both
-    references in full if the registry or path differs, or if the short forms are equal.
+    >>> _find_image_options([("args[2]", "--sidecar=quay.io/a/proxy:v1")])
+    {('args', '--sidecar'): 'quay.io/a/proxy:v1'}
     """
-    (old_name, old_version), (new_name, new_version) = split_image(before), split_image(after)
+    images = {}
+    for path, value in fields:
+        if not FINAL_INDEX.search(path):
+            continue
+        if match := _IMAGE_OPTION.fullmatch(str(value)):
+            option, image = match.groups()
+            list_path = FINAL_INDEX.sub("", path)
+            images[list_path, option] = image
+    return images
+
+
+def describe_image_change(old: str, new: str) -> str:
+    """Describe a new image briefly, or in full if the short form would hide the difference.
+
+    >>> describe_image_change("a.io/web:1", "a.io/web:2")
+    'web 1 → 2'
+    >>> describe_image_change("a.io/web:1@sha256:0a", "a.io/web:1@sha256:1b")
+    'web:1 sha256:0a → sha256:1b'
+    >>> describe_image_change("a.io/web:1", "b.io/web:2")
+    'a.io/web:1 → b.io/web:2'
+    """
+    reference, _, old_digest = old.partition("@")
+    changes_only_digest = old_digest and new.startswith(f"{reference}@")
+    if changes_only_digest:
+        old_name = new_name = reference.rpartition("/")[2]
+        old_version = old_digest
+        new_version = new.removeprefix(f"{reference}@")
+    else:
+        old_name, old_version = split_image(old)
+        new_name, new_version = split_image(new)
     old_version = shorten(old_version, _MAX_VERSION_LENGTH)
     new_version = shorten(new_version, _MAX_VERSION_LENGTH)
-    reference, _, old_digest = before.partition("@")
-    if old_digest and after.startswith(f"{reference}@"):
-        old_name = new_name = reference.rpartition("/")[2]
-        digests = old_digest, after.partition("@")[2]
-        old_version, new_version = (shorten(text, _MAX_VERSION_LENGTH) for text in digests)
-    if old_version == new_version or before.rpartition("/")[0] != after.rpartition("/")[0]:
-        return f"{before} → {after}"
+
+    changes_registry_path = old.rpartition("/")[0] != new.rpartition("/")[0]
+    if old_version == new_version or changes_registry_path:
+        return f"{old} → {new}"
     if new_name == old_name:
         return f"{new_name} {old_version} → {new_version}"
     return f"{old_name} {old_version} → {new_name} {new_version}"

@@ -1,7 +1,14 @@
-"""Rank changes by their impact. If space is short, reports omit the least dangerous changes.
+"""Rank changes by danger, so that reports show the worst first and truncate the harmless ones.
 
-`Impact` lists the impacts in order. To assign an impact to another kind or field, extend
-`_KIND_PATTERNS` or `_FIELD_PATTERNS`.
+The impact is a heuristic for Kubernetes and Terraform alike. A deletion ranks by whether the object
+holds data. An update ranks by its most dangerous field, and an ordinary field by the object's kind:
+
+    aws_db_instance, deleted            DATA_LOSS
+    Deployment, new image               IMAGE       from `_FIELD_PATTERNS`
+    Deployment, new `spec.replicas`     WORKLOAD    from `_KIND_PATTERNS`
+
+Extend those two tables to classify another field or kind. A *rank* is an impact's position in
+`Impact`, so a lower rank is more dangerous. Start reading at `determine_impact`.
 """
 
 import re
@@ -29,21 +36,22 @@ _KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
         ),
     )
 )
-"""Impacts by the words in an object's kind. Kinds are matched in snake case: `network_policy`."""
+"""Impacts by whole words in a snake-case kind. The first match wins, so `service_account` is
+`ACCESS`, although `service` is `WORKLOAD`."""
 
 _STATEFUL_KIND = re.compile(
     r"(?:^|_)(?:bucket|custom_resource_definition|database|db|disk|dynamodb_table|efs|file_system"
     r"|filesystem|kms_key|key_vault|namespace|persistent_volume|sql|stateful_set|storage_account"
     r"|volume|bigquery_dataset|bigquery_table|bigtable|cosmosdb|docdb|elasticache|filestore|mssql"
-    r"|mysql|opensearch_domain|postgresql|postgres_cluster|rds_cluster|redis|redshift_cluster|spanner)(?:_|$)"
+    r"|mysql|opensearch_domain|postgresql|postgres_cluster|rds_cluster|redis|redshift_cluster"
+    r"|spanner)(?:_|$)"
 )
 _STORAGE_SETTING_KIND = re.compile(
-    r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification|policy"
-    r"|rule|user|versioning|configuration|grant|role|public_access_block)$"
+    r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification"
+    r"|policy|rule|user|versioning|configuration|grant|role|public_access_block)$"
 )
 """Kinds that only configure storage and hold no data themselves, such as `aws_s3_bucket_policy`."""
 
-_IMAGE = re.compile(r"(?:^|\.)(?:image|ami|image_id|image_uri)$")
 
 TAG_ATTRIBUTES = (
     "tags",
@@ -60,23 +68,28 @@ _METADATA = (
     rf"^(?:(?:spec|manifest){_SEGMENT}{{0,30}}\.)?metadata(?:\[[\w.-]*\])?"
     r"\.(?:labels|annotations)\b"
 )
+"""The labels or annotations of an object or a nested template: `spec.template.metadata.labels`."""
 
 _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(path))
     for impact, path in (
+        # Labels and annotations with an effect, such as `eks.amazonaws.com/role-arn` or
+        # `helm.sh/resource-policy`, must precede the general pattern for metadata.
         (Impact.ACCESS, _METADATA + r".{0,99}(?:ingress\.|load-balancer|pod-security|apparmor)"),
         (Impact.ACCESS, _METADATA + r".{0,99}(?:aggregate-to-|role-arn|iam\.|workload\.identity)"),
         (Impact.ACCESS, r"^spec\.(?:loadBalancerSourceRanges|externalIPs)\b"),
         (Impact.WORKLOAD, _METADATA + r".{0,99}(?:istio-injection|/inject\b)"),
         (Impact.CONFIGURATION, _METADATA + r".{0,99}/(?:resource-policy|sync-options|prune)\b"),
+        # A CRD's schema is minor, but a version that is no longer served isn't.
         (Impact.SCHEMA, r"^spec\.versions\[\w*\]\.schema\b"),
         (
             Impact.CONFIGURATION,
             r"^spec\.conversion\b|^(?:spec\.versions\[\w*\]\.)?(?:served|storage)$",
         ),
+        # All other labels and annotations, and their Terraform equivalents.
         (Impact.METADATA, _METADATA),
         (Impact.METADATA, rf"^(?:{'|'.join(TAG_ATTRIBUTES)})\b|^tag\[|^description$"),
-        (Impact.IMAGE, _IMAGE.pattern),
+        (Impact.IMAGE, r"(?:^|\.)(?:image|ami|image_id|image_uri)$"),
     )
 )
 """Impacts by the path of a field. The first match wins. The default is the kind's impact."""
@@ -85,15 +98,56 @@ _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 """The position of each impact in a report, the worst first."""
-DENIAL_RANK = RANKS[Impact.ACCESS] - 0.25
-"""The position of denials and errors in a report: between `RECREATION` and `ACCESS` changes."""
+_HALF_RANK = 0.5
+"""Added to a rank to sort a change last within that impact."""
+DENIAL_RANK = RANKS[Impact.ACCESS] - _HALF_RANK / 2
+"""The rank of policy denials and errors: after even the last `RECREATION`, and before `ACCESS`."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
 """`SCHEMA` and all less dangerous changes are minor: reports collapse and truncate them first."""
+
+
+def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
+    """Return the impact of a change, given its masked or unmasked `fields`.
+
+    `change.fields` isn't read. Without `fields`, an update has the impact of its kind.
+    """
+    if change.is_forgotten:  # `RECREATION` also covers objects that are no longer managed
+        return Impact.RECREATION
+    if change.action is Action.NO_OP:
+        return Impact.NONE
+
+    kind = qualify_kind(change)
+    holds_data = _STATEFUL_KIND.search(kind) and not _STORAGE_SETTING_KIND.search(kind)
+    if is_destructive(change):
+        return Impact.DATA_LOSS if holds_data else Impact.DELETION
+
+    # A deletion that isn't destructive leaves the object in the cluster, as with `prune: false`.
+    is_left_behind = change.action is Action.DELETE and not change.is_regenerated
+    if is_left_behind or change.immutable_fields:
+        impact = Impact.RECREATION
+    else:
+        impact = _find_worst_impact(change.kind, fields)
+
+    # A hook's Job is minor, but its PersistentVolumeClaim or ClusterRole isn't.
+    is_minor_hook = change.hook_phases and not holds_data and impact is not Impact.ACCESS
+    return Impact.HOOK if is_minor_hook else impact
 
 
 def get_impact(change: ResourceChange) -> Impact:
     """Return the stored impact of a change, or derive one from its kind and action."""
     return change.impact or determine_impact(change)
+
+
+def raise_impact(change: ResourceChange, real_fields: Sequence[FieldChange]) -> ResourceChange:
+    """Raise the impact of a masked update to that of its unmasked fields, if that is worse.
+
+    Masking also hides secret values in paths. An author could put the text `role-arn` in a Secret,
+    so that a change to the `eks.amazonaws.com/role-arn` annotation ranks as plain metadata.
+    """
+    if change.action is not Action.MODIFY or not real_fields:
+        return change
+    impact = determine_impact(change, real_fields)
+    return replace(change, impact=impact) if RANKS[impact] < RANKS[get_impact(change)] else change
 
 
 def rank_by_risk(change: ResourceChange) -> float:
@@ -102,8 +156,59 @@ def rank_by_risk(change: ResourceChange) -> float:
     Scaling a workload to 0 stops it as a deletion does, so it follows the deletions.
     """
     if scales_to_zero(change):
-        return RANKS[Impact.DELETION] + 0.5
-    return RANKS[get_impact(change)] + (0.5 if change.action is Action.ADD else 0)
+        return RANKS[Impact.DELETION] + _HALF_RANK
+    return RANKS[get_impact(change)] + (_HALF_RANK if change.action is Action.ADD else 0)
+
+
+def rank_fields(kind: str, fields: Iterable[FieldChange]) -> int:
+    """Return the rank of the most dangerous field, or that of `kind` if there are no fields."""
+    return RANKS[_find_worst_impact(kind, fields)]
+
+
+def _find_worst_impact(kind: str, fields: Iterable[FieldChange]) -> Impact:
+    kind_impact = classify_kind(kind)
+    impacts = (classify_field(field, kind_impact) for field in fields)
+    return min(impacts, key=lambda impact: RANKS[impact], default=kind_impact)
+
+
+@lru_cache(maxsize=1024)
+def classify_kind(kind: str) -> Impact:
+    """Return the default impact of a change to this Kubernetes kind or Terraform type."""
+    name = _to_snake_case(kind)
+    impacts = (impact for impact, pattern in _KIND_PATTERNS if pattern.search(name))
+    return next(impacts, Impact.CONFIGURATION)
+
+
+def classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
+    """Return the impact of a changed field. The default is that of the object's kind."""
+    if field.is_immutable:
+        return Impact.RECREATION
+    if field.path == "spec.type" and "LoadBalancer" in (field.old, field.new):
+        return Impact.ACCESS
+    return _classify_path(field.path) or kind_impact
+
+
+@lru_cache(maxsize=4096)
+def _classify_path(path: str) -> Impact | None:
+    return next((impact for impact, pattern in _FIELD_PATTERNS if pattern.search(path)), None)
+
+
+def qualify_kind(change: ResourceChange) -> str:
+    """Return the kind in snake case. Prefix a generic kind with the start of its API group.
+
+    >>> api_version = "postgresql.cnpg.io/v1"
+    >>> qualify_kind(ResourceChange("Cluster", "db", Action.ADD, api_version=api_version))
+    'postgresql_cluster'
+    """
+    kind = _to_snake_case(change.kind)
+    product = change.api_version.partition(".")[0]
+    return f"{product}_{kind}" if kind in ("cluster", "instance") else kind
+
+
+@lru_cache(maxsize=1024)
+def _to_snake_case(kind: str) -> str:
+    """Convert a Kubernetes kind to the style of Terraform's types, such as `network_policy`."""
+    return _WORD_START.sub("_", kind).lower()
 
 
 def is_destructive(change: ResourceChange) -> bool:
@@ -120,25 +225,8 @@ def scales_to_zero(change: ResourceChange) -> bool:
 
 
 def sets_zero_replicas(field: FieldChange) -> bool:
+    """Return whether `spec.replicas` becomes 0."""
     return field.path == "spec.replicas" and field.new in (0, "0") and field.old not in (0, "0")
-
-
-def raise_impact(change: ResourceChange, real_fields: Sequence[FieldChange]) -> ResourceChange:
-    """Return a masked update with the impact of its real fields, if that is more dangerous.
-
-    Otherwise, putting `role-arn` in a Secret would turn a change of access into one of metadata.
-    """
-    if change.action is not Action.MODIFY or not real_fields:
-        return change
-    impact = determine_impact(change, real_fields)
-    return replace(change, impact=impact) if RANKS[impact] < RANKS[get_impact(change)] else change
-
-
-def rank_fields(kind: str, fields: Iterable[FieldChange]) -> int:
-    """Return the rank of the most dangerous of these fields of an object of this kind."""
-    kind_impact = classify_kind(kind)
-    impacts = (classify_field(field, kind_impact) for field in fields)
-    return min(map(RANKS.__getitem__, impacts), default=RANKS[kind_impact])
 
 
 def changes_image(field: FieldChange) -> bool:
@@ -147,68 +235,9 @@ def changes_image(field: FieldChange) -> bool:
     return has_images and not field.text_line and _classify_path(field.path) is Impact.IMAGE
 
 
-def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
-    """Return the impact of a change. For an update, pass the changed fields."""
-    kind = qualify_kind(change)
-    if change.is_forgotten:
-        return Impact.RECREATION
-    if change.action is Action.NO_OP:
-        return Impact.NONE
-    is_stateful = _STATEFUL_KIND.search(kind) and not _STORAGE_SETTING_KIND.search(kind)
-    if is_destructive(change):
-        return Impact.DATA_LOSS if is_stateful else Impact.DELETION
-    impact = _classify_content(change, fields)
-    is_minor_hook = change.hook_phases and not is_stateful and impact is not Impact.ACCESS
-    return Impact.HOOK if is_minor_hook else impact
-
-
-def qualify_kind(change: ResourceChange) -> str:
-    """Return the kind in snake case. A vague one starts with its group: `postgresql_cluster`."""
-    kind = _to_snake_case(change.kind)
-    product = change.api_version.partition(".")[0]
-    return f"{product}_{kind}" if kind in ("cluster", "instance") else kind
-
-
-def _classify_content(change: ResourceChange, fields: Iterable[FieldChange]) -> Impact:
-    """Return the most dangerous impact that the change's facts, kind and fields imply."""
-    is_left_behind = change.action is Action.DELETE and not change.is_regenerated
-    if is_left_behind or change.immutable_fields:
-        return Impact.RECREATION
-    kind_impact = classify_kind(change.kind)
-    impacts = [classify_field(field, kind_impact) for field in fields]
-    return min(impacts, key=lambda impact: RANKS[impact], default=kind_impact)
-
-
-@lru_cache(maxsize=1024)
-def _to_snake_case(kind: str) -> str:
-    """Convert a Kubernetes kind to the style of Terraform's types, such as `network_policy`."""
-    return _WORD_START.sub("_", kind).lower()
-
-
-@lru_cache(maxsize=1024)
-def classify_kind(kind: str) -> Impact:
-    name = _to_snake_case(kind)
-    impacts = (impact for impact, pattern in _KIND_PATTERNS if pattern.search(name))
-    return next(impacts, Impact.CONFIGURATION)
-
-
 def is_metadata(path: str) -> bool:
     """Return whether a field is only a label, annotation, tag or description.
 
     Labels and annotations with a known effect, such as `istio-injection`, don't count.
     """
     return _classify_path(path) is Impact.METADATA
-
-
-def classify_field(field: FieldChange, kind_impact: Impact) -> Impact:
-    """Return the impact of a changed field. The default is that of the object's kind."""
-    if field.is_immutable:
-        return Impact.RECREATION
-    if field.path == "spec.type" and "LoadBalancer" in (field.old, field.new):
-        return Impact.ACCESS
-    return _classify_path(field.path) or kind_impact
-
-
-@lru_cache(maxsize=4096)
-def _classify_path(path: str) -> Impact | None:
-    return next((impact for impact, pattern in _FIELD_PATTERNS if pattern.search(path)), None)

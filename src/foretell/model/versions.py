@@ -1,8 +1,15 @@
-"""Decide whether a changed field only follows a new version of an image or a chart.
+"""Decide whether a changed field merely follows a new version of an image or a chart.
 
-Such a field doesn't make an update risky, and a report may count it without showing it. The author
-of a change may be hostile, so this module lists the fields that are known to hold a version. In any
-other, such as a volume's `subPath`, the same number could select different data.
+One update often changes many fields. Those that only repeat the version add no risk, and reports
+may count them without showing them:
+
+    image               web:1.2.0 → web:1.3.0    the version itself
+    env[APP_VERSION]    1.2.0 → 1.3.0            repeats it
+    subPath             1.2.0 → 1.3.0            must be shown: it mounts different data
+
+The author of a change may be hostile, so equal numbers aren't enough: the field must also be on the
+allowlist below (ADR 50). A *deployer* is a Flux or Argo CD object that deploys others, and its
+*source* is the chart or repository that it refers to.
 """
 
 import re
@@ -13,157 +20,195 @@ from foretell.model.impact import changes_image
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import IMAGE, VERSION
 
+# Paths of labels that are a version in their own right, like an image.
 _VERSION_LABEL = re.compile(
     r'\.labels(?:\.chart|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\])\Z'
 )
+
+# Paths of fields that may repeat a version.
 _VERSION_METADATA = re.compile(r'(?i)\.(?:labels|annotations)\b.{0,300}(?:version|chart)(?:"\])?\Z')
 _VERSION_VARIABLE = re.compile(r"(?i)\.env\[[\w.-]{0,100}(?:version|tag)\]\.value\Z")
-_ARGUMENT = re.compile(r"\.(?:(?:args|command)\[\d++\]|env\[[\w.-]++\]\.value)\Z")
-_VERSION_OF_SOURCE = re.compile(
+_ARGUMENT_OR_VARIABLE = re.compile(r"\.(?:(?:args|command)\[\d++\]|env\[[\w.-]++\]\.value)\Z")
+_DEPLOYER_SOURCE_VERSION = re.compile(
     r"spec\.(?:chart\.spec\.version|ref\.(?:tag|digest)|version"
     r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.targetRevision)"
 )
-_INPUT_OF_SOURCE = re.compile(
+_DEPLOYER_VALUES = re.compile(
     r"spec\.(?:values|images|postBuild\.substitute"
     r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.(?:helm|kustomize\.images))\b"
 )
+
+# A line such as `tag: 1.3.0` in a ConfigMap's `values.yaml`, for Flux's `valuesFrom`.
 _VALUES_KEY = re.compile(r'data\["[\w.-]{0,100}values\.ya?ml"\]')
 _VERSION_LINE = re.compile(r" *+(?:image|tag|version): \S++\n?")
+
 _GITOPS_GROUPS = ("argoproj.io/", "fluxcd.io/")
+_ARGO_WORKLOADS = ("Rollout", "CronWorkflow", "WorkflowTemplate")
+"""Kinds that share Argo CD's API group, but run pods themselves."""
+
 _CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.{0,300}(?:checksum|hash)")
-_CHECKSUMS = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_CHECKSUM_PAIR = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
 _WORD_SEPARATOR = re.compile(r"""([\s="']++)""")
 
-_Pair = tuple[str, str]
-"""An old and a new text."""
+_Update = tuple[str, str]
+"""An old and a new version, such as `("1.2.0", "1.3.0")`."""
 
 
 class NewVersions:
-    """The new versions in some changes, in each form in which other fields may repeat them.
+    """The version updates in a set of changes, against which other fields can be checked.
 
-    `sources` are the old and new versions of the charts and repositories behind those changes.
+    Args:
+        sources: The updates of the charts and repositories from which the changes were rendered.
     """
 
-    def __init__(self, changes: Iterable[ResourceChange], sources: Iterable[_Pair] = ()) -> None:
-        self._of_sources = {form for pair in sources for form in _list_forms(*pair)}
-        self._all = set(self._of_sources)
+    def __init__(self, changes: Iterable[ResourceChange], sources: Iterable[_Update] = ()) -> None:
+        self._source_updates = {form for pair in sources for form in _list_forms(*pair)}
+        self._all_updates = set(self._source_updates)
         for change in changes:
             for field in change.fields:
                 if is_version(change, field):
-                    self._all.update(_list_forms(field.old, field.new))
+                    self._all_updates.update(_list_forms(field.old, field.new))
 
     def explain(self, change: ResourceChange, field: FieldChange) -> bool:
-        """Return whether a field is one of the versions, repeats one, or is a checksum."""
-        old, new, path = field.old, field.new, field.path
+        """Return whether the version updates fully explain the change of this field."""
         if not _may_be_version(field):
             return False
         if is_version(change, field):
             return True
+
         if is_checksum(field):
-            # A checksum alone says that something changes which no object shows.
-            return bool(self._all and _CHECKSUMS.fullmatch(f"{old} {new}"))
-        if _is_deployer(change) and _VERSION_OF_SOURCE.fullmatch(path):
-            return _repeats(old, new, self._of_sources)
-        return _may_repeat_version(change, field) and _repeats(old, new, self._all)
+            # Without any update, a new checksum is the sign of a change that the diff doesn't show.
+            return bool(self._all_updates) and _has_checksum_values(field)
+        if _is_deployer(change) and _DEPLOYER_SOURCE_VERSION.fullmatch(field.path):
+            # An image with the same numbers doesn't explain a new `targetRevision`.
+            return _differs_only_by(field, self._source_updates)
+        return _may_repeat_version(change, field) and _differs_only_by(field, self._all_updates)
 
 
 def is_version(change: ResourceChange, field: FieldChange) -> bool:
-    """Return whether a deployed object's image or version label gets another version, of any size.
+    """Return whether the field is an image or version label that gets another version.
 
-    An image or a chart with another name is no new version.
+    Major updates and downgrades count. A switch to an image or chart with another name doesn't.
     """
     if _is_deployer(change) or not _may_be_version(field):
         return False
     if changes_image(field):
-        return _name_image(field.old) == _name_image(field.new)
+        return _get_image_name(field.old) == _get_image_name(field.new)
     if not _VERSION_LABEL.search(field.path):
         return False
-    old_name, new_name = (VERSION.split(x)[0].removesuffix("v") for x in (field.old, field.new))
-    return field.path.endswith('/version"]') or old_name == new_name
+    if field.path.endswith('/version"]'):  # `app.kubernetes.io/version` contains no name
+        return True
+
+    # A chart label has the name before the version: `web-1.2.0` or `web-v1.2.0`.
+    old_name = VERSION.split(field.old)[0].removesuffix("v")
+    new_name = VERSION.split(field.new)[0].removesuffix("v")
+    return old_name == new_name
 
 
 def is_checksum(field: FieldChange) -> bool:
-    """Return whether a field is an annotation that only restarts pods for another change."""
+    """Return whether the field is a pod annotation like `checksum/config`, used for restarts."""
     if not _CHECKSUM_FIELD.search(field.path):
         return False
-    return '["checksum/' in field.path or bool(_CHECKSUMS.fullmatch(f"{field.old} {field.new}"))
+    return '["checksum/' in field.path or _has_checksum_values(field)
+
+
+def _has_checksum_values(field: FieldChange) -> bool:
+    return bool(_CHECKSUM_PAIR.fullmatch(f"{field.old} {field.new}"))
 
 
 def _may_be_version(field: FieldChange) -> bool:
     are_texts = isinstance(field.old, str) and isinstance(field.new, str)
+    # A version in a selector changes which objects match, so it's never harmless.
     return are_texts and "selector" not in field.path.lower()
 
 
-def _name_image(image: str) -> str:
+def _get_image_name(image: str) -> str:
     match = IMAGE.fullmatch(image)
     return match["name"] if match else image.partition("@")[0]
 
 
 def _is_deployer(change: ResourceChange) -> bool:
-    """Return whether it's an object of Flux or Argo CD that says what to deploy."""
     is_gitops = any(group in change.api_version for group in _GITOPS_GROUPS)
-    return is_gitops and change.kind not in ("Rollout", "CronWorkflow", "WorkflowTemplate")
+    return is_gitops and change.kind not in _ARGO_WORKLOADS
 
 
-def _list_forms(old: str, new: str) -> Iterator[_Pair]:
-    """Yield the forms in which other fields repeat an update.
+def _list_forms(old: str, new: str) -> Iterator[_Update]:
+    """Yield each form in which another field may repeat an update.
 
-    For `web:v1.2@sha256:…`, these are the whole text, `v1.2@sha256:…`, the digest, the tag, and
-    the version number in the tag.
+    For `web:v1.2@sha256:…`, these are the whole text, `v1.2@sha256:…`, `sha256:…`, `v1.2` and
+    `1.2`.
     """
     yield old, new
-    old_tag, new_tag = old, new
-    before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
-    if before and after:
-        old_tag, new_tag = before["tag"], after["tag"]
-        yield old[before.start("tag") :], new[after.start("tag") :]
-        yield before["digest"] or "", after["digest"] or ""
+
+    old_tag = old
+    new_tag = new
+    old_image = IMAGE.fullmatch(old)
+    new_image = IMAGE.fullmatch(new)
+    if old_image and new_image:
+        old_tag = old_image["tag"]
+        new_tag = new_image["tag"]
+        yield old[old_image.start("tag") :], new[new_image.start("tag") :]
+        yield old_image["digest"] or "", new_image["digest"] or ""
         yield old_tag, new_tag
-    old_version, new_version = _find_version(old_tag), _find_version(new_tag)
-    if old_version and new_version:
-        yield old_version, new_version
 
-
-def _find_version(text: str) -> str:
-    """Return the first version number in a text, or ""."""
-    return next(iter(VERSION.findall(text)), "")
+    old_number = VERSION.search(old_tag)
+    new_number = VERSION.search(new_tag)
+    if old_number and new_number:
+        yield old_number.group(), new_number.group()
 
 
 def _may_repeat_version(change: ResourceChange, field: FieldChange) -> bool:
+    """Return whether the field is on the allowlist."""
     path = field.path
     if _VERSION_METADATA.search(path) or _VERSION_VARIABLE.search(path):
         return True
     if _is_deployer(change):
-        return bool(_INPUT_OF_SOURCE.match(path))
-    if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):  # for Flux's `valuesFrom`
+        return bool(_DEPLOYER_VALUES.match(path))
+    if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):
         return bool(_VERSION_LINE.fullmatch(field.new))
-    # An argument or a variable can be the image that an operator is to start. Only the host of a
-    # registry tells that from a text such as `agent/web:1.2.3`.
+
+    # Operators take images as arguments or variables: `--sidecar=quay.io/a/proxy:1.2.3`. Require a
+    # registry host, because a text such as `agent/web:1.2.3` may not be an image.
     old, new = (text.rpartition("=")[2] for text in (field.old, field.new))
     has_registry = "/" in old and "." in old.partition("/")[0]
-    is_same_image = bool(IMAGE.fullmatch(old)) and _name_image(old) == _name_image(new)
-    return bool(_ARGUMENT.search(path)) and has_registry and is_same_image
+    is_same_image = bool(IMAGE.fullmatch(old)) and _get_image_name(old) == _get_image_name(new)
+    return bool(_ARGUMENT_OR_VARIABLE.search(path)) and has_registry and is_same_image
 
 
-def _repeats(old: str, new: str, updates: Set[_Pair]) -> bool:
-    """Return whether two texts differ only in the versions of these updates."""
-    before, after = _WORD_SEPARATOR.split(old), _WORD_SEPARATOR.split(new)
-    if old == new or len(before) != len(after):
+def _differs_only_by(field: FieldChange, updates: Set[_Update]) -> bool:
+    """Return whether every changed word of the field is, or contains, one of the updates."""
+    old_words = _WORD_SEPARATOR.split(field.old)
+    new_words = _WORD_SEPARATOR.split(field.new)
+    if field.old == field.new or len(old_words) != len(new_words):
         return False
-    for words in zip(before, after, strict=True):
-        if words[0] != words[1] and words not in updates and _find_swap(*words) not in updates:
-            return False
-    return True
+
+    return all(
+        (old, new) in updates or _extract_update(old, new) in updates
+        for old, new in zip(old_words, new_words, strict=True)
+        if old != new
+    )
 
 
-def _find_swap(old: str, new: str) -> _Pair | None:
-    """Return the versions in two words, if nothing else differs but the digest of an image."""
-    before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
-    if before and after and before["name"] == after["name"]:
-        if before["digest"] and not after["digest"]:
-            return None
-        old, new = before["tag"], after["tag"]
-    old_parts, new_parts = VERSION.split(old, maxsplit=1), VERSION.split(new, maxsplit=1)
-    if len(old_parts) == 1 or old_parts[::2] != new_parts[::2]:
+def _extract_update(old: str, new: str) -> _Update | None:
+    """Return the version numbers in two words, if nothing else differs but an image's digest.
+
+    >>> _extract_update("web-1.2-alpine", "web-1.3-alpine")
+    ('1.2', '1.3')
+    >>> _extract_update("web-1.2-alpine", "web-1.3-debug") is None
+    True
+    """
+    old_image = IMAGE.fullmatch(old)
+    new_image = IMAGE.fullmatch(new)
+    if old_image and new_image and old_image["name"] == new_image["name"]:
+        if old_image["digest"] and not new_image["digest"]:
+            return None  # unpinning an image is more than an update
+        old = old_image["tag"]
+        new = new_image["tag"]
+
+    old_number = VERSION.search(old)
+    new_number = VERSION.search(new)
+    if not (old_number and new_number):
         return None
-    return old_parts[1], new_parts[1]
+    same_prefix = old[: old_number.start()] == new[: new_number.start()]
+    same_suffix = old[old_number.end() :] == new[new_number.end() :]
+    return (old_number.group(), new_number.group()) if same_prefix and same_suffix else None
