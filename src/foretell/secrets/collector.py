@@ -27,7 +27,7 @@ from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.randomness import find_random_words, find_tokens
 from foretell.secrets.scanner import scan_string
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
-from foretell.secrets.sensitivity import Marker
+from foretell.secrets.sensitivity import SpecialFlag
 from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
@@ -178,7 +178,9 @@ class Collector(Walker):
             return
 
         is_config = is_config_file(text) and not is_under_secret_name
-        self._for_embedded_document(is_config=is_config).walk(fields, Marker.INSIDE_SECRET, key)
+        self._for_embedded_document(is_config=is_config).walk(
+            fields, SpecialFlag.INSIDE_SECRET, key
+        )
         if is_under_secret_name or not is_url_or_multiline(text):
             self._secrets.add(text)  # a password such as `a=b;c=d9Xq1` may parse by chance
 

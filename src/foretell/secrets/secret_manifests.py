@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from foretell.model.inventory import CLUSTER_LABEL
-from foretell.secrets.sensitivity import Marker, SensitiveFlags
+from foretell.secrets.sensitivity import SensitiveFlags, SpecialFlag
 from foretell.text.nested import get_field
 
 _READABLE_SECRET_FIELDS: Final = frozenset({"apiVersion", "kind", "type", "immutable"})
@@ -36,10 +36,10 @@ def _make_secret_flags(secret: Any) -> SensitiveFlags:
     if isinstance(secret, list):
         return [_make_secret_flags(element) for element in secret]
     if not isinstance(secret, Mapping):
-        return Marker.INSIDE_SECRET
+        return SpecialFlag.INSIDE_SECRET
 
     flags: dict[str, SensitiveFlags] = dict.fromkeys(
-        secret.keys() - _READABLE_SECRET_FIELDS, Marker.INSIDE_SECRET
+        secret.keys() - _READABLE_SECRET_FIELDS, SpecialFlag.INSIDE_SECRET
     )
     for key in ("data", "stringData"):
         if isinstance(secret.get(key), dict):
@@ -55,14 +55,14 @@ def _make_data_flags(secret: Mapping[str, Any], entries: dict[str, Any]) -> Sens
     if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
         # Argo CD copies a cluster's name and project into Applications. With this weaker marker,
         # the copies stay readable.
-        flags |= dict.fromkeys(entries.keys() & {"name", "project"}, Marker.INSIDE_SECRET)
+        flags |= dict.fromkeys(entries.keys() & {"name", "project"}, SpecialFlag.INSIDE_SECRET)
     return flags
 
 
 def _make_metadata_flags(metadata: dict[str, Any]) -> SensitiveFlags:
     unknown = metadata.keys() - _METADATA_FIELDS.split()
     malformed = {key for key in ("labels", "annotations") if isinstance(metadata.get(key), list)}
-    return dict.fromkeys(unknown | malformed, Marker.INSIDE_SECRET)
+    return dict.fromkeys(unknown | malformed, SpecialFlag.INSIDE_SECRET)
 
 
 def _get_kind(manifest: Mapping[str, Any]) -> str:

@@ -7,7 +7,7 @@ Flags are nested like the value, in the format of `before_sensitive` in a Terraf
     {"auth": True}          flags for each field
     [None, True]            flags for each list item
     {"*": {"pin": True}}    the same flags for every field or item
-    {"type": Marker.PUBLIC} special treatment; see `Marker`
+    SpecialFlag.PUBLIC      one of four special cases, in place of True
 
 Flags come from Terraform plans, provider schemas (`read_schema_flags`), configured paths
 (`parse_path_rule`) and Kubernetes Secrets (`secret_manifests.py`).
@@ -22,7 +22,7 @@ from typing import Any, Final, TypeAlias
 from foretell.text.diff.align import align
 
 
-class Marker(Enum):
+class SpecialFlag(Enum):
     """A flag for a value that is neither sensitive as a whole nor ordinary."""
 
     INSIDE_SECRET = auto()
@@ -36,7 +36,7 @@ class Marker(Enum):
 
 
 SensitiveFlags: TypeAlias = (
-    "bool | Marker | dict[str, SensitiveFlags] | list[SensitiveFlags] | None"
+    "bool | SpecialFlag | dict[str, SensitiveFlags] | list[SensitiveFlags] | None"
 )
 
 WILDCARD: Final = "*"

@@ -22,8 +22,8 @@ from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_manifests import make_manifest_flags
 from foretell.secrets.sensitivity import (
-    Marker,
     SensitiveFlags,
+    SpecialFlag,
     get_child_flags,
     get_field_flags,
     merge_flags,
@@ -103,11 +103,11 @@ class Walker(ABC):
         """
         if flags is True:
             return self.visit_sensitive(value, key)
-        if value is None or flags is Marker.PUBLIC:
+        if value is None or flags is SpecialFlag.PUBLIC:
             return value
 
         if type(value) is dict:
-            if flags is Marker.CACHEABLE:
+            if flags is SpecialFlag.CACHEABLE:
                 return self._walk_cached(value)
             if len(value) == 1 and not flags and None in value.values():
                 return self.visit_key_without_value(value, key, name_looks_secret)
@@ -119,14 +119,14 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
     ) -> Any:
-        is_inside_secret = flags is Marker.INSIDE_SECRET
+        is_inside_secret = flags is SpecialFlag.INSIDE_SECRET
         if is_inside_secret and (name_looks_secret or not self.is_public_setting(value, key)):
             return self.visit_field_of_secret(value, key)
         if name_looks_secret and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
-        if flags is Marker.ADDRESS:
+        if flags is SpecialFlag.ADDRESS:
             return self.visit_address(value)
         return self.visit_string(value, key)
 

@@ -10,8 +10,8 @@ from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.secrets.sensitivity import (
-    Marker,
     SensitiveFlags,
+    SpecialFlag,
     get_child_flags,
     merge_flags,
     merge_flags_across_sides,
@@ -37,15 +37,15 @@ _CHANGE_SECTIONS: Final = (
 )
 _SENSITIVE_CHANGE: Final[SensitiveFlags] = {"before": True, "after": True}
 _PUBLIC_FIELDS: Final = {
-    **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), Marker.PUBLIC),
-    **dict.fromkeys(("address", "module_address", "previous_address"), Marker.ADDRESS),
+    **dict.fromkeys(("action_reason", "mode", "provider_name", "type"), SpecialFlag.PUBLIC),
+    **dict.fromkeys(("address", "module_address", "previous_address"), SpecialFlag.ADDRESS),
 }
 """Flags for the fields that identify a change.
 
 Of these, only an address can contain a secret: in its `for_each` key.
 """
 _CACHEABLE_FIELDS: Final = dict.fromkeys(
-    ("after_unknown", "before_sensitive", "after_sensitive"), Marker.CACHEABLE
+    ("after_unknown", "before_sensitive", "after_sensitive"), SpecialFlag.CACHEABLE
 )
 _SCHEMA_KEY_BY_MODE: Final = {"managed": "resource_schemas", "data": "data_source_schemas"}
 _NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
@@ -250,7 +250,7 @@ def _annotate_section(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
         **masked,
         "after": annotate_changes(secrets, *sides),
         "after_unknown": secrets.mask_value(
-            remove_sensitive_keys(value.get("after_unknown"), sensitive), Marker.CACHEABLE
+            remove_sensitive_keys(value.get("after_unknown"), sensitive), SpecialFlag.CACHEABLE
         ),
         "replace_paths": [
             secrets.mask_value(truncate_sensitive_path(path, sensitive)) for path in paths
@@ -290,7 +290,7 @@ class _SensitiveFlagsBuilder:
             ],
             "deferred_changes": [
                 {
-                    "reason": Marker.PUBLIC,
+                    "reason": SpecialFlag.PUBLIC,
                     "resource_change": self._make_change_flags(entry["resource_change"]),
                 }
                 for entry in get("deferred_changes") or ()
@@ -322,7 +322,7 @@ class _SensitiveFlagsBuilder:
         change_flags = {
             "before": merge_flags(old_flags, type_flags),
             "after": merge_flags(new_flags, type_flags),
-            "actions": Marker.PUBLIC,
+            "actions": SpecialFlag.PUBLIC,
         }
         return {**_PUBLIC_FIELDS, "change": {**change_flags, **_CACHEABLE_FIELDS}}
 
@@ -367,7 +367,7 @@ class _SensitiveFlagsBuilder:
         sensitive = merge_flags(
             normalize_flags(resource.get("sensitive_values")), self._get_type_flags(resource)
         )
-        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": Marker.CACHEABLE}
+        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": SpecialFlag.CACHEABLE}
 
 
 def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
