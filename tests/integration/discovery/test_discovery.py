@@ -318,9 +318,9 @@ def test_a_shared_base_claims_the_chart_of_each_helmfile(discover: Discover) -> 
     files = {
         **chart("a/chart"),
         **chart("b/chart"),
-        "a/helmfile.yaml": "bases: [../shared.yaml]",
-        "b/helmfile.yaml": "bases: [../shared.yaml]",
-        "shared.yaml": "releases:\n- chart: ./chart",
+        "a/helmfile.yaml": "bases: [../releases.yaml]",
+        "b/helmfile.yaml": "bases: [../releases.yaml]",
+        "releases.yaml": "releases:\n- chart: ./chart",
     }
     assert list_paths(discover(files)) == ["a/helmfile.yaml", "b/helmfile.yaml"]
 
