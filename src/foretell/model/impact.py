@@ -47,8 +47,9 @@ _STATEFUL_KIND = re.compile(
     r"|spanner)(?:_|$)"
 )
 _STORAGE_SETTING_KIND = re.compile(
-    r"_(?:acl|alarm|association|attachment|binding|class|group|iam_\w{1,60}|member|notification"
-    r"|policy|rule|user|versioning|configuration|grant|role|public_access_block)$"
+    r"_(?:acl|alarm|association|attachment|binding|class|iam_\w{1,60}|member|notification"
+    r"|policy|rule|user|versioning|configuration|grant|role|public_access_block"
+    r"|(?<!replication_)group)$"  # an ElastiCache replication group is the Redis cluster itself
 )
 """Kinds that only configure storage and hold no data themselves, such as `aws_s3_bucket_policy`."""
 

@@ -32,6 +32,8 @@ def make_update(kind: str, before: str, after: str, **facts: Any) -> ResourceCha
         ("aws_db_instance", Impact.DATA_LOSS),
         ("azurerm_storage_account", Impact.DATA_LOSS),
         ("google_storage_bucket", Impact.DATA_LOSS),
+        ("aws_elasticache_replication_group", Impact.DATA_LOSS),
+        ("aws_elasticache_subnet_group", Impact.DELETION),
         ("aws_s3_bucket_policy", Impact.DELETION),
         ("StorageClass", Impact.DELETION),
         ("Deployment", Impact.DELETION),
