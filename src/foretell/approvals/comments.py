@@ -15,7 +15,7 @@ from foretell.approvals.records import (
 )
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.model.digest import abbreviate_plan_hashes
-from foretell.model.pull_request import Vote
+from foretell.model.pull_request_history import Vote
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
 from foretell.report.markdown.findings import format_text

@@ -12,7 +12,7 @@ people from approving their own work, but not from hiding it (ADR 56).
 from collections.abc import Sequence
 from pathlib import Path
 
-from foretell.model.pull_request import PullRequestCommit
+from foretell.model.pull_request_history import PullRequestCommit
 from foretell.system.git.changes import merge_has_edits, read_commit_time
 
 

@@ -10,7 +10,11 @@ from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import select_people
 from foretell.approvals.records import RecordSigner
 from foretell.forges.pipeline import PullRequestClient, retry_request
-from foretell.model.pull_request import CommentReaction, PullRequestComment, PullRequestReview
+from foretell.model.pull_request_history import (
+    CommentReaction,
+    PullRequestComment,
+    PullRequestReview,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from foretell.approvals.records import (
 )
 from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.digest import digest
-from foretell.model.pull_request import (
+from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,

@@ -34,7 +34,7 @@ from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTa
 from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.model.pull_request import CommentReaction, MergedPullRequest
+from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
 from foretell.system.git.changes import (
     find_merge_base,
     is_shallow,

@@ -19,7 +19,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import TargetId
-from foretell.model.pull_request import CommentReaction, PullRequestComment, Vote
+from foretell.model.pull_request_history import CommentReaction, PullRequestComment, Vote
 from foretell.model.roles import Role
 from foretell.model.rollup import aggregate_target
 from foretell.model.state import add_overrides

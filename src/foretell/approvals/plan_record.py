@@ -22,7 +22,7 @@ from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord, retry_request
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
-from foretell.model.pull_request import PullRequestComment, ReviewState, Vote
+from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
 from foretell.model.rollup import TargetRollup
 from foretell.model.state import InvocationState, TargetState
 from foretell.report.markdown.escape import escape_inline

@@ -16,7 +16,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from foretell.model.approvers import ApproverRule
-from foretell.model.pull_request import MergedPullRequest, PullRequestCommit
+from foretell.model.pull_request_history import MergedPullRequest, PullRequestCommit
 from foretell.system.git.changes import read_parents
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 

@@ -19,7 +19,7 @@ import msgspec
 
 from foretell.approvals.schedule import StackProgress
 from foretell.model.digest import digest_with_key
-from foretell.model.pull_request import PullRequestComment
+from foretell.model.pull_request_history import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.remainder import ChangePattern

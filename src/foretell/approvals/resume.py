@@ -14,7 +14,7 @@ from typing import Final
 from foretell.approvals.records import FailedApply
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import JobTrigger, retry_request
-from foretell.model.pull_request import MergedPullRequest
+from foretell.model.pull_request_history import MergedPullRequest
 
 _APPLY_COMMAND: Final = re.compile(r"(?im)^[ `/]*+foretell apply[ `\r]*+$")
 """Matches `foretell apply` on a line of its own, but not "don't run foretell apply"."""

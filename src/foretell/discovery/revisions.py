@@ -16,10 +16,14 @@ from pathlib import Path
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.inventory.load import InstalledAgents, LoadedInventory, load_inventory
+from foretell.inventory.load import (
+    InstalledAgents,
+    LoadedInventory,
+    load_inventory,
+)
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import open_checkouts
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.text.nested import find_strings
 
 

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from typing import Any, TypedDict, cast
 
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.text.yaml import dump
 
 

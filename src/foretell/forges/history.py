@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from foretell.model.pull_request import (
+from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,

@@ -4,7 +4,6 @@ A context is created once and never changes, so a retry, another worker or a lat
 same input. It contains references to secrets, never their values.
 """
 
-from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -13,16 +12,10 @@ from foretell.errors import InvalidRequest
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.finding import Amendment
 from foretell.model.inventory import (
-    CLUSTER_LABEL,
     COMPARE_ALL,
     NO_GUESSES,
-    AgentSpec,
     CompareSettings,
-    Deployment,
     Guesses,
-    Resource,
-    Variable,
-    VariableValue,
 )
 from foretell.model.plan import (
     AgentId,
@@ -34,9 +27,6 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.target import SelectorMatcher, Target
-
-_CLUSTER_KEYS = ("server", "project", "annotations")
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,113 +283,3 @@ class DispatchContext:
         """Return the identity of `side`."""
         side = self.side
         return TargetIdentity(side.deployment, side.environment, side.resource, self.agent)
-
-
-def merge_config(*layers: JsonObject) -> dict[str, Any]:
-    """Merge maps recursively. Later layers replace lists and scalars, and null removes a key."""
-    merged: dict[str, Any] = {}
-    for layer in layers:
-        for key, value in layer.items():
-            if value is None:
-                merged.pop(key, None)
-            elif isinstance(value, Mapping):
-                previous = merged.get(key)
-                merged[key] = merge_config(previous if isinstance(previous, Mapping) else {}, value)
-            else:
-                merged[key] = value
-    return merged
-
-
-def resolve_variables(
-    definitions: Sequence[Variable], resource: Resource, matches: SelectorMatcher
-) -> dict[str, Any]:
-    """Return the value of each variable for one resource.
-
-    The resource's own value comes first, then the matching value with the highest priority, then
-    the default. Raises InvalidRequest for two values of equal priority, and for a missing value.
-    """
-    return {
-        definition.key: _resolve_variable(definition, resource, matches)
-        for definition in definitions
-    }
-
-
-def _resolve_variable(definition: Variable, resource: Resource, matches: SelectorMatcher) -> Any:
-    if definition.key in resource.variables:
-        return resource.variables[definition.key]
-    scope = {"resource": resource.to_dict()}
-    matching = [value for value in definition.values if matches(value.resource_selector, scope)]
-    if matching:
-        return _pick_highest_priority(definition, matching, resource).value
-    if definition.has_default:
-        return definition.default
-    raise InvalidRequest(
-        f"variable {definition.key!r} has no value for resource {resource.identifier!r}: "
-        "set it on the resource, add a value whose resourceSelector matches it, or set a default"
-    )
-
-
-def _pick_highest_priority(
-    definition: Variable, matching: Sequence[VariableValue], resource: Resource
-) -> VariableValue:
-    max_priority = max(value.priority for value in matching)
-    candidates = [value for value in matching if value.priority == max_priority]
-    if len(candidates) > 1:
-        first, second = (value.resource_selector or "(all resources)" for value in candidates[:2])
-        raise InvalidRequest(
-            f"variable {definition.key!r} has two values of priority {max_priority} for resource "
-            f"{resource.identifier!r}: {first} and {second}; give one a higher priority"
-        )
-    return candidates[0]
-
-
-def list_argo_clusters(resources: Sequence[Resource]) -> tuple[JsonObject, ...]:
-    """Describe the resources whose metadata has the label of an Argo CD cluster."""
-    return tuple(
-        {
-            "name": resource.name,
-            "labels": dict(resource.metadata),
-            **{key: resource.config[key] for key in _CLUSTER_KEYS if key in resource.config},
-        }
-        for resource in resources
-        if resource.metadata.get(CLUSTER_LABEL) == "cluster"
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class SideBuilder:
-    """Builds the `Side` objects of one deployment. `checkout` is the commit that defines it."""
-
-    deployment: Deployment
-    matches: SelectorMatcher
-    checkout: Checkout | None = None
-    clusters: tuple[JsonObject, ...] = ()
-
-    def build_side(
-        self,
-        target: Target,
-        agent: AgentSpec,
-        version: Version,
-        *,
-        variables: JsonObject | None = None,
-        request_config: JsonObject | None = None,
-    ) -> Side:
-        """Return the input of an agent for `version`.
-
-        If `variables` is given, the agent gets these instead of the inventory's variables.
-        Raises InvalidRequest for a variable without a value.
-        """
-        resolved = resolve_variables(self.deployment.variables, target.resource, self.matches)
-        return Side(
-            version=version,
-            agent_config=merge_config(agent.config, self.deployment.job_agent_config),
-            variables=resolved if variables is None else variables,
-            deployment=self.deployment.to_dict(),
-            environment=target.environment.to_dict(),
-            resource=target.resource.to_dict(),
-            checkout=self.checkout,
-            inventory_variables=None if variables is None else resolved,
-            request_config=request_config or {},
-            clusters=self.clusters,
-            guesses=target.resource.guesses,
-        )

@@ -11,9 +11,9 @@ deploys others, such as an Argo CD Application or a Flux Kustomization.
 from collections.abc import Set
 from dataclasses import dataclass, field
 
+from foretell.model.baseline import NOT_COMPARED, ComparedRevisions
 from foretell.model.diagnostic import ABOUT_DESTINATION, Diagnostic
 from foretell.model.names import TargetNames
-from foretell.model.revision import NOT_COMPARED, ComparedRevisions
 from foretell.reasons import Reason
 
 

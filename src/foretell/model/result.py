@@ -16,14 +16,9 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, NewType
 
-from foretell.model.change import (
-    Effect,
-    ResourceChange,
-)
+from foretell.model.change import Effect, ResourceChange
 from foretell.model.diagnostic import describe_diagnostics
-from foretell.model.evidence import (
-    Evidence,
-)
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject
 from foretell.reasons import Reason

@@ -13,7 +13,7 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange

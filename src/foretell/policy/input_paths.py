@@ -11,7 +11,7 @@ from typing import Any
 
 from foretell.inventory.validation import suggest
 from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef, DispatchContext, SideBuilder, Version
+from foretell.model.context import AgentRef, DispatchContext, Version
 from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import (
@@ -24,6 +24,7 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.result import PLAN_KIND, UNRENDERED, Kind, KindResult
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
 from foretell.policy.input import MANIFEST_KINDS, make_policy_input
 from foretell.policy.rego import Module, Reference, RefPath, Segment

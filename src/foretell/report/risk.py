@@ -18,7 +18,8 @@ import re
 from collections.abc import Sequence
 
 from foretell.model.change import Action, Effect, Impact, ResourceChange
-from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import is_unknown
 from foretell.model.evidence import RemoteChange
 from foretell.model.finding import Check, Finding, is_preexisting_limit

@@ -17,7 +17,7 @@ from foretell.cli.plan import comment as plan_comment
 from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.system.http_server import serve_app
 from foretell.system.settings import read_settings
 from foretell.testing.agents import agent_tools

@@ -12,7 +12,7 @@ from foretell.kubernetes.argocd.server.config import CONFIG as ARGO_CD
 from foretell.kubernetes.argocd.server.config import configure_side
 from foretell.kubernetes.helm.config import CONFIG as HELM
 from foretell.kubernetes.sources.config import make_config_reader
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.terraform.cloud.config import CONFIG as TERRAFORM_CLOUD
 from foretell.terraform.local.config import CONFIG as TERRAFORM

@@ -20,12 +20,12 @@ from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.kubernetes.gitops.walk import MAX_REMOTE_RELATED_SOURCES
+from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import DispatchContext, Revisions, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.inventory import Guesses
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
-from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.report.sections.diagnostics import explain_diagnostic
 from foretell.system.settings import Settings, make_settings

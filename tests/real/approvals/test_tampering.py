@@ -17,7 +17,7 @@ from foretell.approvals.schedule import ShownPlan
 from foretell.forges.comment import CommentWriter
 from foretell.forges.gitea.ci import open_repository
 from foretell.forges.pipeline import RepositoryClient
-from foretell.model.pull_request import MergedPullRequest
+from foretell.model.pull_request_history import MergedPullRequest
 from foretell.system.settings import Settings
 from foretell.terraform.plan.fingerprint import PlanDigests
 from tests.support.forges.gitea_server import (

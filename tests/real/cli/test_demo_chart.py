@@ -10,10 +10,11 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.load import load_inventory
 from foretell.inventory.selectors import make_matcher
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Checkout, Side, SideBuilder, Version
+from foretell.model.context import Checkout, Side, Version
 from foretell.model.inventory import Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import select_agents, select_targets
 from foretell.system.git import Checkouts
 from foretell.system.settings import make_settings

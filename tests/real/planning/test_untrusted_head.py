@@ -17,7 +17,8 @@ from foretell.cli.plan.comment import plan_job
 from foretell.cli.plan.local import LocalPlanOptions
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
-from foretell.model.commit import CommitReport, Coverage
+from foretell.model.changed_file import Coverage
+from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef

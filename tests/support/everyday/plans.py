@@ -10,7 +10,7 @@ import jsonschema_rs
 import pytest
 
 from foretell.cli.app import run
-from foretell.model.commit import Coverage
+from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from tests.support.everyday.routes import URL

@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.store.interface import Store
 from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
 from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef, Checkout, DispatchContext, SideBuilder, Version
+from foretell.model.context import AgentRef, Checkout, DispatchContext, Version
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Phase, RemoteChange, SourceUse
 from foretell.model.inventory import (
@@ -34,6 +34,7 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.result import Done, Kind, KindResult, PolicySides
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason

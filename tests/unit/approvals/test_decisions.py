@@ -44,7 +44,7 @@ from foretell.approvals.schedule import (
 )
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import CommitReport
-from foretell.model.pull_request import (
+from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,

@@ -9,8 +9,8 @@ from foretell.engine.targets.authority import ANY_VERSION, AgentKeys, Authority
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import make_matcher
-from foretell.model.context import SideBuilder
 from foretell.model.inventory import Inventory
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
 from foretell.terraform.local.agent import TerraformAgent
 

@@ -12,7 +12,7 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import classify_file
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import parse_inventory
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status

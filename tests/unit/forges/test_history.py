@@ -15,7 +15,7 @@ from foretell.forges.gitlab.ci import GitlabProject
 from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.pipeline import JobTrigger
-from foretell.model.pull_request import Vote
+from foretell.model.pull_request_history import Vote
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock

@@ -8,14 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
-from foretell.model.context import (
-    AgentRef,
-    DispatchContext,
-    SideBuilder,
-    Version,
-    merge_config,
-    resolve_variables,
-)
+from foretell.model.config_merge import merge_config
+from foretell.model.context import AgentRef, DispatchContext, Version
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -33,6 +27,7 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
+from foretell.model.side_builder import SideBuilder, resolve_variables
 from foretell.model.target import Target
 
 keys = st.sampled_from("abc")

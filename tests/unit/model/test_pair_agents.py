@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from foretell.model.agent_pairs import pair_agents
 from foretell.model.inventory import AgentSpec
 from foretell.model.plan import AgentId
-from foretell.model.target import pair_agents
 
 
 def make_agent(name: str, type: str = "helm", **config: str) -> AgentSpec:

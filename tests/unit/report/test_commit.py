@@ -10,7 +10,8 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
-from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
 from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status

@@ -11,7 +11,8 @@ from rich.console import Console
 from foretell.kubernetes.findings.cluster import Address
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
-from foretell.model.commit import ChangedFile, CommitReport, Coverage, Risk
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity

@@ -11,7 +11,8 @@ from rich.console import Console
 
 from foretell.engine.coverage.lines import locate_findings
 from foretell.model.change import Action, ResourceChange
-from foretell.model.commit import ChangedFile, CommitReport, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion
 from foretell.model.finding import Finding, Severity
 from foretell.model.invocation import Status

@@ -31,7 +31,7 @@ from foretell.inventory.load.schema import (
     StackPathModel,
 )
 from foretell.inventory.template import render_in_process
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join

@@ -24,7 +24,8 @@ from foretell.engine.agent.placeholders import (
 from foretell.engine.agent.protected_fields import UNKNOWN_VERSION, get_trusted_variables
 from foretell.errors import AgentRejected
 from foretell.inventory.secrets import ResolvedValue
-from foretell.model.context import Side, merge_config
+from foretell.model.config_merge import merge_config
+from foretell.model.context import Side
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.text.nested import map_strings
 

@@ -31,7 +31,7 @@ from foretell.engine.coverage.inputs import (
 from foretell.engine.coverage.readers import ReaderIndex, TargetReader
 from foretell.engine.store.rows import PlanInputs
 from foretell.errors import InvalidRequest
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport

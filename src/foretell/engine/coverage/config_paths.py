@@ -19,7 +19,8 @@ from fnmatch import fnmatchcase
 
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
-from foretell.model.context import Side, merge_config
+from foretell.model.config_merge import merge_config
+from foretell.model.context import Side
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import JsonObject
 from foretell.text.nested import find_strings, get_field, map_strings

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from foretell.errors import AgentRejected
-from foretell.model.commit import ChangedFile
+from foretell.model.changed_file import ChangedFile
 from foretell.model.finding import Finding, Severity
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.system.tree import safe_join

@@ -15,11 +15,12 @@ from dataclasses import replace
 from foretell.engine.agent.interface import Agent
 from foretell.engine.store.pull_requests import Forge
 from foretell.errors import ForetellError
+from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.context import DispatchContext, TargetBranch
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.result import VALUES, Done
-from foretell.model.revision import Baseline, ComparedRevisions, is_same_commit
+from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log
 from foretell.text.wording import abbreviate_hashes

@@ -29,7 +29,8 @@ from foretell.inventory.repository import (
 )
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
-from foretell.model.context import Side, SideBuilder, Version, merge_config
+from foretell.model.config_merge import merge_config
+from foretell.model.context import Side, Version
 from foretell.model.inventory import AgentSpec, Deployment, Inventory
 from foretell.model.plan import (
     DeploymentId,
@@ -38,6 +39,7 @@ from foretell.model.plan import (
     WebhookContext,
     WorkspaceId,
 )
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.system.quiet import get_log
 

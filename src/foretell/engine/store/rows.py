@@ -6,7 +6,8 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 from foretell.errors import AgentRejected
-from foretell.model.commit import ChangedFile, InventorySuggestions
+from foretell.model.changed_file import ChangedFile
+from foretell.model.commit import InventorySuggestions
 from foretell.model.context import (
     AgentRef,
     ApplicationResource,

@@ -9,7 +9,7 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.engine.targets.authority import AgentKeys
 from foretell.engine.targets.request_config import check_request_config
 from foretell.errors import InvalidRequest
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.inventory import AgentSpec, Deployment
 from foretell.model.plan import Plan, PlanRequest
 

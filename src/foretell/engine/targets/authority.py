@@ -11,11 +11,12 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.model.context import Side, SideBuilder, Version
+from foretell.model.context import Side, Version
 from foretell.model.digest import digest
 from foretell.model.inventory import AgentSpec, Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.secret_reference import find_secret_references, read_secret_reference
+from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.wording import join_names

@@ -14,26 +14,24 @@ from foretell.engine.targets.agent_checks import AgentCheck, AgentChecks
 from foretell.engine.targets.authority import ANY_VERSION, Authority, digest_config, make_refusal
 from foretell.engine.targets.base_config import BaseIdentities
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.model.agent_pairs import AgentPair, pair_agents
 from foretell.model.context import (
     AgentRef,
     ApplicationResource,
     DispatchContext,
     Revisions,
     Side,
-    SideBuilder,
     Version,
-    list_argo_clusters,
     make_version,
 )
 from foretell.model.inventory import AgentSpec, Inventory
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, Plan, PlanRequest, TargetId
+from foretell.model.side_builder import SideBuilder, list_argo_clusters
 from foretell.model.target import (
     PART_OF,
-    AgentPair,
     SelectorMatcher,
     Target,
-    pair_agents,
     select_agents,
     select_inventory_targets,
 )

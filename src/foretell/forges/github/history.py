@@ -11,7 +11,7 @@ from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import is_written_by, was_edited
 from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
-from foretell.model.pull_request import (
+from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,

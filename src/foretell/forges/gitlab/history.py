@@ -13,7 +13,7 @@ from urllib.parse import quote
 from foretell.errors import Forbidden, NotFound
 from foretell.forges.gitlab.client import Gitlab, Notes
 from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
-from foretell.model.pull_request import (
+from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
     PullRequestComment,

@@ -12,7 +12,7 @@ from foretell.errors import Problem
 from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
 from foretell.inventory.load.check import TargetsBySlug
 from foretell.inventory.validation import FieldError, suggest
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.inventory import TYPES_WITHOUT_PLAN, AgentSpec, Inventory
 from foretell.model.plan import JsonObject
 

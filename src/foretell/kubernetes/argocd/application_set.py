@@ -14,7 +14,7 @@ from foretell.kubernetes.argocd.steps import StepContext, map_together
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.specs import ApplicationSet, RenderProblem
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.yaml import dump

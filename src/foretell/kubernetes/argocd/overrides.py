@@ -11,7 +11,7 @@ from typing import Any
 
 from foretell.kubernetes.argocd.allow_lists import SOURCE
 from foretell.kubernetes.sources.allow_lists import AllowList
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 
 _FREE_FORM = AllowList()
 

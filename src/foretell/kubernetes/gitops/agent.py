@@ -35,11 +35,12 @@ from foretell.kubernetes.renderers import RENDERERS
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.result import Done
-from foretell.model.revision import ComparedRevisions, is_same_commit
+from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree

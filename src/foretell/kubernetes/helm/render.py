@@ -47,7 +47,7 @@ from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.value_reads import ValueMatcher
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
 from foretell.reasons import Reason

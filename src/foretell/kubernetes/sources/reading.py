@@ -23,7 +23,7 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 from foretell.model.change import format_object_title
-from foretell.model.context import merge_config
+from foretell.model.config_merge import merge_config
 from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump

@@ -19,7 +19,7 @@ from pathlib import Path
 from foretell.discovery.declared import find_declared_files
 from foretell.discovery.references import simplify
 from foretell.kubernetes.sources.files import open_checkouts
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
 from foretell.model.evidence import SourceUse
 from foretell.model.rollup import (

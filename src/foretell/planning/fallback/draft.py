@@ -8,14 +8,11 @@ a policy rule blocks is never replaced, because an assumption must not unblock a
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import (
-    TargetRollup,
-    detach_application,
-)
+from foretell.model.rollup import TargetRollup, detach_application
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
 from foretell.report.changes.target_status import is_blocked
 

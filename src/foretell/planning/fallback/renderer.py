@@ -24,7 +24,7 @@ from foretell.discovery.standalone import (
 from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.store.rows import PlanInputs
-from foretell.model.commit import Coverage
+from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId

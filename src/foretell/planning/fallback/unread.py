@@ -10,7 +10,7 @@ from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.discovery.suggestions import declare_path
 from foretell.engine.coverage.inputs import InputType
 from foretell.kubernetes.sources.files import is_within
-from foretell.model.commit import ChangedFile, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import make_suggestion
 from foretell.model.rollup import (
     TargetRollup,

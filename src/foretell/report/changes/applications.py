@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.model.change import Effect, ResourceChange
-from foretell.model.commit import ChangedFile
+from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange

@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 
 from foretell.model.change import ResourceChange
-from foretell.model.commit import ChangedFile
+from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_new_images
 from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.summary import TargetCategory

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
-from foretell.model.commit import ChangedFile
+from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup

@@ -10,8 +10,10 @@ from typing import Any, TypeVar
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.model.baseline import ComparedRevisions
 from foretell.model.change import ResourceChange
-from foretell.model.commit import ChangedFile, CommitReport
+from foretell.model.changed_file import ChangedFile
+from foretell.model.commit import CommitReport
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.override import NOT_OVERRIDABLE
@@ -27,7 +29,6 @@ from foretell.model.plan import (
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
 from foretell.model.result import Kind
-from foretell.model.revision import ComparedRevisions
 from foretell.model.rollup import aggregate_targets
 from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import Summary

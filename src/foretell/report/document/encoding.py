@@ -13,16 +13,12 @@ import msgspec
 
 from foretell.model.change import ResourceChange
 from foretell.model.change_summary import describe_change
-from foretell.model.commit import ChangedFile, CommitReport
+from foretell.model.changed_file import ChangedFile
+from foretell.model.commit import CommitReport
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.impact import get_impact
 from foretell.model.invocation import Status
-from foretell.model.plan import (
-    CommitRef,
-    Plan,
-    PlanStatus,
-    ResultId,
-)
+from foretell.model.plan import CommitRef, Plan, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
 from foretell.model.result import KindResult

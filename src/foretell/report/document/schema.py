@@ -21,19 +21,17 @@ from typing import Annotated, Literal, dataclass_transform
 
 import msgspec
 
+from foretell.model.baseline import Baseline
 from foretell.model.change import Action, Effect, Impact
-from foretell.model.commit import Coverage, Risk
+from foretell.model.changed_file import Coverage
+from foretell.model.commit import Risk
 from foretell.model.conclusion import Conclusion
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Phase
 from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
-from foretell.model.plan import (
-    PlanReason,
-    PlanStatus,
-)
-from foretell.model.revision import Baseline
+from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.summary import LineCounts, ResourceCounts
 from foretell.model.verdict import Denial, VerdictStatus
 from foretell.reasons import Reason

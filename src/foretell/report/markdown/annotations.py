@@ -18,7 +18,7 @@ from typing import Any
 
 from foretell.model.change import Action
 from foretell.model.change_summary import PAST_TENSE
-from foretell.model.commit import ChangedFile, find_causes
+from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Finding, Severity
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.model.summary_text import format_target_name

@@ -13,7 +13,7 @@ had to assume). Targets with the same message share a line.
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 
-from foretell.model.commit import ChangedFile
+from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagnostics
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
-from foretell.model.revision import Baseline, ComparedRevisions
+from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import quote_name

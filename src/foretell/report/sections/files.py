@@ -6,7 +6,8 @@ like deployment input gets an alert, because it may have an effect that the repo
 
 from collections.abc import Iterator, Sequence
 
-from foretell.model.commit import ChangedFile, CommitReport, Coverage
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanStatus
 from foretell.report.sections.findings import FindingLine

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
-from foretell.model.commit import ChangedFile, find_causes
+from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note

@@ -12,22 +12,17 @@ from typing import Any, Final
 import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.model.baseline import ComparedRevisions
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
 from foretell.model.evidence import Phase
 from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome
-from foretell.model.revision import ComparedRevisions
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.http import Response
 from foretell.system.output import tail
-from foretell.terraform.cloud.client import (
-    REDIRECTS,
-    CloudClient,
-    SignedUrlClient,
-    TooManyRequests,
-)
+from foretell.terraform.cloud.client import REDIRECTS, CloudClient, SignedUrlClient, TooManyRequests
 from foretell.terraform.cloud.invocation import (
     CloudInvocation,
     InvocationSecrets,

@@ -11,13 +11,13 @@ from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.inventory.validation import FieldError
+from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES, Key
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome, Unsupported
-from foretell.model.revision import ComparedRevisions
 from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets

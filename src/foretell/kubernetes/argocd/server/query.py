@@ -31,10 +31,11 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     select_render_inputs,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec, SourceType
+from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
-from foretell.model.revision import Baseline, ComparedRevisions, is_commit_id, is_same_commit
+from foretell.model.revision import is_commit_id, is_same_commit
 from foretell.text.wording import abbreviate_hashes
 
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
