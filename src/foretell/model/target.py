@@ -1,7 +1,14 @@
-"""Targets: the environments and resources that a plan reaches, and the job agents that plan them.
+"""Select the targets of a plan, and the agents (such as `helm`) that plan each target.
 
-A target is an environment and a resource that all selectors match: those of the environment, the
-deployment and the request. Selectors are passed as functions.
+A target is a resource, such as the cluster `eu-1`, in an environment, such as `production`. It has
+to match four selectors, which are CEL expressions:
+
+    the deployment's resourceSelector     resource.kind == "Cluster"
+    the environment's resourceSelector    resource.metadata.stage == "production"
+    the request's environmentSelector     environment.name == "production"
+    the request's resourceSelector        resource.identifier == "eu-1"
+
+`inventory/selectors.py` evaluates them. The model can't import it, so callers pass in `matches`.
 """
 
 import re
@@ -16,10 +23,17 @@ SelectorMatcher = Callable[[str, Mapping[str, Any]], bool]
 """Evaluates a selector with the given variables, such as `resource`. An empty selector matches."""
 PART_OF = "foretell/part-of"
 """A resource's metadata key for its parent's identifier, such as the cluster of an application."""
-MAX_TARGET_LIST_BYTES = 128 * 1024
+
+_MAX_TARGET_LIST_BYTES = 128 * 1024
 _TARGET_LIST = re.compile(
-    r"""(?:[ ]?(?: environment\.name | resource\.identifier | == | in | && | \|\| | [()\[\],]
-                 | "(?>[^"\\]|\\.)*+"(?!") )){1,4096}""",
+    r"""
+    (?: [ ]?
+        (?: environment\.name | resource\.identifier
+          | == | in | && | \|\| | [()\[\],]
+          | "(?>[^"\\]|\\.)*+"(?!")    # a string with escapes, but not a triple-quoted one
+        )
+    ){1,4096}                          # the limit on the number of tokens
+    """,
     re.VERBOSE,
 )
 
@@ -43,15 +57,6 @@ class Target:
         return (self.environment.name, str(identifier)) if identifier else None
 
 
-def is_target_list(selector: str) -> bool:
-    """Return whether a selector only lists targets by name, in at most 128 KiB and 4,096 tokens.
-
-    Such a selector may exceed the usual limit of 4,096 bytes.
-    """
-    size = len(selector.encode())
-    return size <= MAX_TARGET_LIST_BYTES and bool(_TARGET_LIST.fullmatch(selector))
-
-
 def select_targets(
     deployment: Deployment,
     environments: Iterable[Environment],
@@ -61,7 +66,8 @@ def select_targets(
 ) -> tuple[Target, ...]:
     """Return all targets of the request, sorted by environment name and resource identifier."""
     if deployment.repository:
-        return ()
+        return ()  # its targets belong to the deployments that the repository defines
+
     deployment_fields = deployment.to_dict()
     # Filter the resources first, so that there are fewer pairs to check.
     candidates = [
@@ -72,16 +78,19 @@ def select_targets(
             {"deployment": deployment_fields, "resource": resource.to_dict()},
         )
     ]
-    targets = [
-        Target(environment, resource)
-        for environment in environments
-        if matches(
-            request.environment_selector,
-            {"deployment": deployment_fields, "environment": environment.to_dict()},
-        )
-        for resource in candidates
-        if _matches_resource_selectors(deployment_fields, environment, resource, request, matches)
-    ]
+
+    targets = []
+    for environment in environments:
+        environment_scope = {"deployment": deployment_fields, "environment": environment.to_dict()}
+        if not matches(request.environment_selector, environment_scope):
+            continue
+
+        for resource in candidates:
+            scope = {**environment_scope, "resource": resource.to_dict()}
+            is_in_environment = matches(environment.resource_selector, scope)
+            if is_in_environment and matches(request.resource_selector, scope):
+                targets.append(Target(environment, resource))
+
     return tuple(sorted(targets, key=lambda target: target.key))
 
 
@@ -96,46 +105,23 @@ def explain_no_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> str:
     """Explain why a plan has no targets: name the first selector that excludes all of them."""
+
+    def has_targets(deployment: Deployment, request: PlanRequest) -> bool:
+        return bool(select_inventory_targets(deployment, inventory, request, matches))
+
+    # Start with only the environments' selectors, and add the others one at a time.
     unfiltered_request = PlanRequest(request.tag)
-    checks = (
-        (
-            replace(deployment, resource_selector=""),
-            unfiltered_request,
-            "No environment has a resource.",
-        ),
-        (
-            deployment,
-            unfiltered_request,
-            f"The deployment's resourceSelector matches no target: {deployment.resource_selector}",
-        ),
-        (
-            deployment,
-            replace(request, resource_selector=""),
-            "The plan's environmentSelector matches no target of this deployment.",
-        ),
-        (deployment, request, "The plan's resourceSelector matches none of the remaining targets."),
-    )
-    for checked_deployment, checked_request, explanation in checks:
-        if not select_inventory_targets(checked_deployment, inventory, checked_request, matches):
-            return explanation
+    if not has_targets(replace(deployment, resource_selector=""), unfiltered_request):
+        return "No environment has a resource."
+    if not has_targets(deployment, unfiltered_request):
+        return (
+            f"The deployment's resourceSelector matches no target: {deployment.resource_selector}"
+        )
+    if not has_targets(deployment, replace(request, resource_selector="")):
+        return "The plan's environmentSelector matches no target of this deployment."
+    if not has_targets(deployment, request):
+        return "The plan's resourceSelector matches none of the remaining targets."
     return "The inventory has changed since this plan. A new plan would have targets."
-
-
-def _matches_resource_selectors(
-    deployment_fields: Mapping[str, Any],
-    environment: Environment,
-    resource: Resource,
-    request: PlanRequest,
-    matches: SelectorMatcher,
-) -> bool:
-    """Return whether both the environment's and the request's selector match the resource."""
-    scope = {
-        "deployment": deployment_fields,
-        "environment": environment.to_dict(),
-        "resource": resource.to_dict(),
-    }
-    in_environment = matches(environment.resource_selector, scope)
-    return in_environment and matches(request.resource_selector, scope)
 
 
 def select_agents(
@@ -153,3 +139,18 @@ def select_agents(
         if matches(deployment.job_agent_selector, {**scope, "jobAgent": agent.to_dict()})
     ]
     return tuple(sorted(selected, key=lambda agent: agent.name))
+
+
+def is_target_list(selector: str) -> bool:
+    """Return whether a selector only lists targets by name, within the size limits for such lists.
+
+    A plan's summary suggests such a selector for its changed targets. It can be long, so
+    `inventory/selectors.py` exempts it from the usual length limit.
+
+    >>> is_target_list('environment.name == "prod" && resource.identifier in ["eu-1", "us-1"]')
+    True
+    >>> is_target_list('resource.identifier.startsWith("eu-")')
+    False
+    """
+    size = len(selector.encode())
+    return size <= _MAX_TARGET_LIST_BYTES and bool(_TARGET_LIST.fullmatch(selector))
