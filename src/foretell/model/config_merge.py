@@ -7,7 +7,12 @@ from foretell.model.plan import JsonObject
 
 
 def merge_config(*layers: JsonObject) -> dict[str, Any]:
-    """Merge maps recursively. Later layers replace lists and scalars, and null removes a key."""
+    """Merge maps recursively. Later layers replace lists and scalars, and None removes a key.
+
+    >>> defaults = {"image": {"name": "web", "tag": "1"}, "ports": [80], "debug": True}
+    >>> merge_config(defaults, {"image": {"tag": "2"}, "ports": [443], "debug": None})
+    {'image': {'name': 'web', 'tag': '2'}, 'ports': [443]}
+    """
     merged: dict[str, Any] = {}
     for layer in layers:
         for key, value in layer.items():

@@ -1,7 +1,19 @@
-"""The frozen input of an agent: merged config, resolved variables and a version.
+"""`DispatchContext`: the complete input of an agent for one target.
 
-A context is created once and never changes, so a retry, another worker or a later reader gets the
-same input. It contains references to secrets, never their values.
+An agent is a plug-in such as `helm` or `terraform`. A target is a cluster or Terraform workspace
+in one environment. The agent compares two *sides* of the target:
+
+    DispatchContext(agent=helm)
+    ├── current:  Side(version 1.4.0, agent_config={chart: charts/web}, variables={replicas: 3})
+    └── proposed: Side(version 1.5.0, agent_config={chart: charts/web}, variables={replicas: 5})
+
+`engine/targets/builder.py` builds the context once from the inventory (Foretell's configuration),
+so later edits to the inventory can't affect a running plan (ADR 8). It contains references to
+secrets, never their values.
+
+Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
+server stores them as JSON (see `server/store/stored_names.py` for renames), and
+`engine/plans/retry.py` hashes all fields to detect that an input has changed.
 """
 
 from dataclasses import asdict, dataclass, field
@@ -31,7 +43,13 @@ from foretell.model.plan import (
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A version of a deployment. A planned version may not exist yet."""
+    """A version of a deployment, which may not be released yet.
+
+    Attributes:
+        tag: A name such as `1.5.0` or `pr-456-abc123`. It doesn't have to be a git tag.
+        name: A display name. If empty, the tag is used.
+        metadata: Free-form data from the client, such as `{"commit": "abc123"}`.
+    """
 
     tag: str
     name: str = ""
@@ -55,11 +73,13 @@ def make_version(request: PlanRequest) -> Version:
 
 @dataclass(frozen=True, slots=True)
 class Checkout:
-    """A repository at one commit. Relative paths of an agent's config are read there.
+    """A repository at one commit. Relative paths in an agent's config refer to its files.
 
-    `repository` is a path. On a server, it's "" until a worker has fetched the commit from `url`,
-    which is a text or a secret reference. If `merges_into` has a merge base and the tip of a
-    branch, the worker then replaces the commit with the result of merging it into that tip.
+    Attributes:
+        repository: The local path. On a server, it's "" until a worker has fetched `url`.
+        url: The remote URL, or a secret reference to it such as `{"env": "REPO_URL"}`.
+        merges_into: The commit ids `(merge base, tip)` of the target branch. If set, the result
+            of merging `revision` into that tip is planned instead of `revision` itself.
     """
 
     repository: str
@@ -86,14 +106,15 @@ class ComparisonMode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TargetBranch:
-    """The branch into which a plan's pull request would be merged.
+    """The branch into which a pull request would be merged.
 
-    `merge_base` is its newest commit that the pull request contains. `tip` is its newest commit, or
-    "" if the forge didn't say. With `plans_merge`, agents that can do so plan the result of the
-    merge in place of the pull request's head.
-
-    `change_digest` identifies the paths and contents of the files that the pull request changes, so
-    a squash or a new commit message keeps it. It's None if the forge didn't list all of them.
+    Attributes:
+        merge_base: The newest commit of the branch that the pull request contains.
+        tip: The newest commit of the branch, or "" if it's unknown.
+        plans_merge: Whether agents should plan the result of the merge, if they can. Otherwise, an
+            outdated pull request appears to undo the branch's newer commits (ADR 49).
+        change_digest: A hash of the paths and contents of the changed files, which survives a
+            squash. None if GitHub didn't list all of the files.
     """
 
     name: str
@@ -105,7 +126,11 @@ class TargetBranch:
 
 @dataclass(frozen=True, slots=True)
 class Deployed:
-    """The version deployed to a target. If `variables` is None, the inventory's are used."""
+    """A version that a client has recorded as deployed to a target.
+
+    Attributes:
+        variables: The values that it was deployed with, or None to use the inventory's.
+    """
 
     version: Version
     variables: JsonObject | None = None
@@ -113,15 +138,20 @@ class Deployed:
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """The input for one side of the comparison.
+    """An agent's input for the current or the proposed state. `SideBuilder` creates it.
 
-    If `variables` come from a recorded version, which a client reported as deployed, then
-    `inventory_variables` has the values that the inventory defines. Otherwise it's None. URLs only
-    use the inventory's values, so that a client can't change where the server connects.
-
-    `request_config` is merged over `agent_config`. Templates and secret references in
-    `request_config` aren't resolved. `clusters` are the resources that are clusters of Argo CD.
-    `is_merge_base` means that no version is recorded, so the pull request's base stands for it.
+    Attributes:
+        agent_config: The agent's config with the deployment's overrides. Its templates and secret
+            references aren't resolved yet.
+        deployment, environment, resource: The `to_dict()` of the target's inventory items.
+        inventory_variables: The inventory's values if `variables` came from a client (see
+            `Deployed`), otherwise None. Templates in URLs get only the inventory's values, so that
+            a client can't change where the server connects.
+        request_config: The client's overrides of `agent_config`. Templates and secret references
+            in it are never resolved.
+        clusters: The inventory's Argo CD clusters, such as `{"name": "eu-1", "labels": {...}}`.
+        is_merge_base: Whether `version` is the pull request's merge base, which is the fallback
+            if no deployed version is recorded.
     """
 
     version: Version
@@ -165,7 +195,7 @@ class AgentRef:
 
 @dataclass(frozen=True, slots=True)
 class TargetIdentity:
-    """What the selectors and rules of policies know about a target and its agent."""
+    """The descriptions of a target and its agent that policies are matched against."""
 
     deployment: JsonObject
     environment: JsonObject
@@ -184,7 +214,7 @@ class TargetIdentity:
 
 @dataclass(frozen=True, slots=True)
 class ApplicationResource:
-    """The resource that stands for an Argo CD Application or a Flux Kustomization of a cluster."""
+    """An inventory resource that represents an Argo CD Application or a Flux Kustomization."""
 
     id: ResourceId
     identifier: str
@@ -193,32 +223,32 @@ class ApplicationResource:
 
 @dataclass(frozen=True, slots=True)
 class DispatchContext:
-    """The input of one agent for one target.
+    """The input of one invocation: one agent planning one target.
 
-    `current` is None if it's unknown what is deployed. `proposed` is None if the target is being
-    removed. One of them is always set. `head` is the commit of the request. `compare` has the
-    settings for comparing Kubernetes objects.
-
-    `attempt` counts the calls of the agent's `plan` method, including this one, or is 0 if unknown.
-    It's saved before each call, so an agent can detect that the previous call was interrupted.
-
-    `revisions` has the base and the head if the plan compares two revisions of a repository. An
-    agent may then skip the sources that are the same in both, unless `plans_all` is set. With
-    `needs_all_objects`, an affected target or application has to include their objects, for the
-    rules. If it `has_mandatory_rules`, an agent reports each new value that they can't see as
-    unknown. The engine adds the `assumption` and the `amendments` to the outcome before it's
-    evaluated.
-
-    `applications` are the Argo CD Applications and Flux Kustomizations of a cluster that the
-    inventory lists as resources. The agent returns their outcomes in `Done.applications`. If the
-    request selects applications but not their cluster, `application` names the one that this target
-    stands for.
-
-    `base_identities` describe the target as the base revision does, if that differs. Policies also
-    apply under these, so that new names or metadata can't take a target out of a policy.
-
-    `target_branch` is set if a server plans a pull request with the workspace's inventory.
-    The engine copies `observed_version` from the agent's outcome, before it evaluates the rules.
+    Attributes:
+        proposed: None if the target is being removed.
+        current: None if the deployed state is unknown. At least one side is always set.
+        head: The commit and pull request that the plan is reported on.
+        attempt: The number of this call of the agent's `plan`, from 1, or 0 if unknown. It's saved
+            before each call, so an agent can detect that the previous call was interrupted.
+        revisions: Set if the plan compares two commits of a repository. The agent may then skip
+            charts and directories that are the same in both.
+        plans_all: Forbids that skipping (`foretell plan --all`).
+        assumption: A guess that the target depends on. The engine adds it to the agent's result.
+        amendments: Replacements that the engine applies to the agent's findings.
+        needs_all_objects: Whether a mandatory policy rule reads unchanged objects too. An affected
+            target or application must then return all of its objects.
+        has_mandatory_rules: Whether a policy rule can block the change. The agent must then report
+            each new value that is hidden from the rules as unknown.
+        application: The application that this target represents, if the request selects it
+            without its cluster. Otherwise "".
+        applications: The applications in this cluster that the inventory lists as resources. The
+            agent returns a result for each in `Done.applications`.
+        base_identities: The target as the base revision describes it, if that differs. Policies
+            match these too, so a pull request can't escape a policy by renaming the target.
+        target_branch: Set if a server plans a pull request with the server's own inventory.
+        observed_version: The version that the agent found running. It's only for the policy
+            rules: the engine sets it on a copy of the context after the agent has finished.
     """
 
     invocation_id: InvocationId
@@ -244,12 +274,11 @@ class DispatchContext:
 
     @property
     def mode(self) -> ComparisonMode:
-        """The kind of comparison. `revisions` is set exactly if it's `ComparisonMode.REVISIONS`."""
         return ComparisonMode.VERSIONS if self.revisions is None else ComparisonMode.REVISIONS
 
     @property
     def current_version(self) -> Version | None:
-        """The recorded version, or else the observed one, or else that of the current side."""
+        """The deployed version. Prefers a recorded one, then an observed one, then a merge base."""
         is_recorded = self.current is not None and not self.current.is_merge_base
         if self.observed_version and not is_recorded:
             return Version(self.observed_version)
@@ -257,7 +286,7 @@ class DispatchContext:
 
     @property
     def assumes_sources(self) -> bool:
-        """Whether the planned revision stands in for other revisions, and for undefined sources."""
+        """Whether to read the planned commit instead of other branches or missing repositories."""
         return bool(self.assumption and self.assumption.kind is AssumptionKind.THIS_REVISION)
 
     @property
@@ -267,12 +296,11 @@ class DispatchContext:
 
     @property
     def base(self) -> Checkout | None:
-        """Return the base, if the plan compares two revisions."""
         return self.revisions.base if self.revisions else None
 
     @property
     def side(self) -> Side:
-        """Return the proposed side, or the current side if the target is being removed."""
+        """The proposed side, or the current side if the target is being removed."""
         side = self.proposed or self.current
         if side is None:
             raise InvalidRequest(f"invocation {self.invocation_id} has no side to compare")
@@ -280,6 +308,5 @@ class DispatchContext:
 
     @property
     def identity(self) -> TargetIdentity:
-        """Return the identity of `side`."""
         side = self.side
         return TargetIdentity(side.deployment, side.environment, side.resource, self.agent)

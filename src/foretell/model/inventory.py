@@ -1,7 +1,18 @@
-"""The items of an inventory.
+"""The inventory: Foretell's configuration of what is deployed where, and under which rules.
 
-The `ref` of an item is unique in its workspace: the slug of a deployment, the identifier of a
-resource, and the name of any other item.
+Selectors, which are CEL expressions, link its items. An empty selector matches everything:
+
+    resources:     [{identifier: eu-1, metadata: {stage: prod}}]
+    environments:  [{name: prod, resourceSelector: resource.metadata.stage == "prod"}]
+    jobAgents:     [{name: helm, type: helm, config: {chart: charts/web}}]
+    deployments:   [{name: Web, slug: web, jobAgentSelector: jobAgent.type == "helm"}]
+
+Here `web` has one *target*, `eu-1` in `prod`, which the agent `helm` plans.
+
+`inventory/load/build.py` creates these classes from YAML. A server stores them as JSON: see
+`server/store/stored_names.py` before renaming a field. Each item's `ref` is its unique name among
+the items of its kind. The keys of `to_dict()` are public, and a selector can only use those that
+`inventory/selectors.py` lists.
 """
 
 from collections.abc import Mapping
@@ -31,7 +42,7 @@ class VariableValue:
 
 @dataclass(frozen=True, slots=True)
 class Variable:
-    """A variable of a deployment. `default` may be None, so `has_default` says if there is one."""
+    """A template variable of a deployment. None is a valid default, hence `has_default`."""
 
     key: str
     values: tuple[VariableValue, ...] = ()
@@ -41,10 +52,13 @@ class Variable:
 
 @dataclass(frozen=True, slots=True)
 class IgnoreEntry:
-    """Fields to ignore when comparing objects.
+    """Fields to ignore when comparing Kubernetes objects.
 
-    The globs `group`, `kind`, `namespace` and `name` select the objects.
-    `pointers` are JSON pointers, `names` are fields at any depth, and `jq` are path expressions.
+    Attributes:
+        pointers: JSON pointers, such as `/spec/replicas`.
+        names: Names of fields at any depth, such as `caBundle`.
+        jq: jq path expressions, such as `.webhooks[].clientConfig`.
+        group, kind, namespace, name: Globs that select the objects.
     """
 
     pointers: tuple[str, ...] = ()
@@ -60,12 +74,12 @@ class IgnoreEntry:
 class CompareSettings:
     """How Kubernetes objects are compared.
 
-    `mask_names` and `show_names` are case-insensitive globs for field names. The values of matching
-    fields are masked or shown, whether or not they look like secrets. Changes that `ignore` hides
-    are still counted in reports.
-
-    `checks` gives the findings of a check another severity, or turns it off (None). The last entry
-    of a check counts.
+    Attributes:
+        ignore: Changes to leave out of the diff. Reports still count them.
+        mask_names: Case-insensitive globs for the names of further fields to mask as secrets.
+        show_names: The same for fields to show, even if they look like secrets.
+        checks: Severity overrides, such as `("downtime", Severity.FAILS)`. None turns a check off.
+            If a check is listed twice, the last entry wins.
     """
 
     ignore: tuple[IgnoreEntry, ...] = ()
@@ -90,8 +104,10 @@ class PlanSettings:
 class RepositorySettings:
     """How a server reads a repository that defines its own deployments.
 
-    `url` and each of `allowed_sources` is a text or a secret reference. `inventory` is the path of
-    the repository's inventory, which doesn't have to exist.
+    Attributes:
+        url: The git URL, or a secret reference to it such as `{"env": "REPO_URL"}`.
+        inventory: The path of the inventory in the repository. It doesn't have to exist.
+        allowed_sources: The URLs that plans may download from, or secret references to them.
     """
 
     url: str | JsonObject
@@ -101,9 +117,12 @@ class RepositorySettings:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """Something to deploy, the resources it can go to, and the config of its agents.
+    """An application or a piece of infrastructure to deploy. Not a Kubernetes Deployment.
 
-    With `repository`, it stands for all deployments of that repository, and has no targets itself.
+    Attributes:
+        job_agent_config: Overrides that are merged into the config of each selected agent.
+        repository: If set, this item represents all deployments that the repository defines, and
+            has no targets of its own.
     """
 
     id: DeploymentId
@@ -151,12 +170,14 @@ class Environment:
 
 @dataclass(frozen=True, slots=True)
 class Guesses:
-    """Discovery's uncertain guesses about a resource. An inventory file can't set them.
+    """The uncertainties about a resource that `discovery/` has auto-detected. YAML can't set them.
 
     Attributes:
-        assumed_aliases: URLs that only seem to refer to the planned repository.
-        ambiguity: Why a Terraform stack can't be planned, or "". Its result is then Unknown.
-        ambiguity_if_no_state: The same for a guessed stack, in case it turns out to have no state.
+        assumed_aliases: URLs that probably refer to the planned repository, but aren't confirmed.
+        ambiguity: A message on why a Terraform stack can't be planned, or "". If set, the stack's
+            result is Unknown.
+        ambiguity_if_no_state: The message to use if the stack has no Terraform state. Only set if
+            the stack's existence is a guess.
     """
 
     assumed_aliases: tuple[str, ...] = ()
@@ -200,9 +221,13 @@ class Resource:
 
 @dataclass(frozen=True, slots=True)
 class AgentSpec:
-    """A job agent. `config` contains secret references, never secrets.
+    """A job agent: a configured instance of a plug-in that plans one type of deployment.
 
-    `request_keys` are the config keys that a request may set. None means the agent's default.
+    Attributes:
+        type: The name of the plug-in, such as `helm` or `terraform`.
+        config: Its settings. They contain secret references, never secrets.
+        request_keys: The config keys that an API request may override, or None for the plug-in's
+            default.
     """
 
     id: AgentId
@@ -222,13 +247,15 @@ class AgentSpec:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """Rules for the targets that match the selector.
+    """Rego rules that can deny changes to the targets that match `selector`.
 
-    Overriding a denial takes `overrides_count` people with the role `overrides_role`. If that role
-    is "", nobody can override.
-
-    A mandatory rule blocks a change that it can't see completely, unless `warns_if_incomplete`.
-    `undeployed_paths` are globs for files that don't block although no target reads them.
+    Attributes:
+        overrides_role: The role that may override a denial, such as `admin`, or "" for nobody.
+        overrides_count: The number of different people that an override requires.
+        warns_if_incomplete: Only warn if a mandatory rule gets incomplete input, for example
+            because a chart can't be rendered. By default, that blocks the change.
+        undeployed_paths: Globs for files that aren't deployed. Without them, editing a manifest
+            that no target reads can block, because the rules can't evaluate it.
     """
 
     id: str
@@ -246,7 +273,6 @@ class Policy:
 
     @property
     def override_requirement(self) -> OverrideRequirement:
-        """Return the requirements for overriding a denial."""
         return OverrideRequirement(self.overrides_role, self.overrides_count)
 
 
@@ -267,7 +293,7 @@ class PolicyRule:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """All items of a workspace at one point in time."""
+    """A snapshot of the configuration of one repository, or of one tenant of a server."""
 
     deployments: tuple[Deployment, ...] = ()
     environments: tuple[Environment, ...] = ()
@@ -277,7 +303,6 @@ class Inventory:
 
     @property
     def is_empty(self) -> bool:
-        """Return whether the inventory has no items."""
         return not (
             self.deployments or self.environments or self.resources or self.agents or self.policies
         )

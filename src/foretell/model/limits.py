@@ -1,4 +1,4 @@
-"""The limits on plans, and the usage that counts toward them."""
+"""Quotas and lifetimes of plans. `engine/steps/submit.py` applies them to each new plan."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -6,9 +6,14 @@ from datetime import timedelta
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """Limits on the number of plans, their duration and their retention.
+    """The limits. Their defaults are also those of the server's settings.
 
-    `github_retention` replaces `retention` for plans that are reported on GitHub.
+    Attributes:
+        deployment_running: The maximum number of concurrent plans for one deployment.
+        workspace_per_minute: The maximum number of new plans per minute in a workspace (a tenant).
+        deadline: How long a plan may run before it times out.
+        retention: How long a plan stays available, counted from its creation.
+        github_retention: Replaces `retention` for plans that are reported on GitHub.
     """
 
     deployment_running: int = 10

@@ -1,4 +1,4 @@
-"""The roles of tokens in a workspace."""
+"""The roles of API tokens in a workspace (a tenant). `server/auth/tokens.py` ranks them."""
 
 from enum import StrEnum
 
@@ -7,5 +7,8 @@ class Role(StrEnum):
     """The permissions of a token in its workspace. Each role includes the previous one."""
 
     VIEWER = "viewer"
+    """Has read access."""
     PLANNER = "planner"
+    """Can also request and cancel plans, and record deployed versions."""
     ADMIN = "admin"
+    """Can also change the inventory, which is the workspace's configuration."""

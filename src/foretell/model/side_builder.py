@@ -1,4 +1,15 @@
-"""Build an agent's input from the inventory."""
+"""Build a `Side`: an agent's input for the current or the proposed state of one target.
+
+A target is a resource, such as a cluster, in one environment. Its side combines the config of the
+agent (a plug-in such as `helm`) with the deployment's overrides and variables. A variable can have
+a different value for each resource:
+
+    variables:
+      - key: replicas
+        default: 1
+        values:
+          - {value: 5, resourceSelector: resource.metadata.region == "eu", priority: 10}
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -23,7 +34,12 @@ _CLUSTER_KEYS = ("server", "project", "annotations")
 
 @dataclass(frozen=True, slots=True)
 class SideBuilder:
-    """Builds the `Side` objects of one deployment. `checkout` is the commit that defines it."""
+    """Builds the sides of one deployment.
+
+    Attributes:
+        checkout: The commit whose inventory defines the deployment, if it comes from git.
+        clusters: The result of `list_argo_clusters` for that inventory.
+    """
 
     deployment: Deployment
     matches: SelectorMatcher
@@ -41,8 +57,13 @@ class SideBuilder:
     ) -> Side:
         """Return the input of an agent for `version`.
 
-        If `variables` is given, the agent gets these instead of the inventory's variables.
-        Raises InvalidRequest for a variable without a value.
+        Args:
+            variables: Values that a client has recorded as deployed. They replace the inventory's,
+                which remain available as `Side.inventory_variables`.
+            request_config: The client's overrides of the agent's config.
+
+        Raises:
+            InvalidRequest: A variable has no value for the target, or an ambiguous one.
         """
         resolved = resolve_variables(self.deployment.variables, target.resource, self.matches)
         return Side(
@@ -77,10 +98,12 @@ def resolve_variables(
 def _resolve_variable(definition: Variable, resource: Resource, matches: SelectorMatcher) -> Any:
     if definition.key in resource.variables:
         return resource.variables[definition.key]
+
     scope = {"resource": resource.to_dict()}
     matching = [value for value in definition.values if matches(value.resource_selector, scope)]
     if matching:
         return _pick_highest_priority(definition, matching, resource).value
+
     if definition.has_default:
         return definition.default
     raise InvalidRequest(
@@ -104,13 +127,10 @@ def _pick_highest_priority(
 
 
 def list_argo_clusters(resources: Sequence[Resource]) -> tuple[JsonObject, ...]:
-    """Describe the resources whose metadata has the label of an Argo CD cluster."""
-    return tuple(
-        {
-            "name": resource.name,
-            "labels": dict(resource.metadata),
-            **{key: resource.config[key] for key in _CLUSTER_KEYS if key in resource.config},
-        }
-        for resource in resources
-        if resource.metadata.get(CLUSTER_LABEL) == "cluster"
-    )
+    """Describe the resources labeled as Argo CD clusters, for ApplicationSet generators."""
+    clusters: list[JsonObject] = []
+    for resource in resources:
+        if resource.metadata.get(CLUSTER_LABEL) == "cluster":
+            config = {key: resource.config[key] for key in _CLUSTER_KEYS if key in resource.config}
+            clusters.append({"name": resource.name, "labels": dict(resource.metadata), **config})
+    return tuple(clusters)
