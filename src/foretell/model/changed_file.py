@@ -1,4 +1,15 @@
-"""The changed files of a commit."""
+"""The changed files of a commit, and whether its plans show the effect of each.
+
+An empty diff proves nothing if no target (a planned cluster or Terraform stack) has read the edited
+file. So `engine/coverage/` classifies every changed file, and reports list the uncovered ones:
+
+    apps/web/values.yaml    planned        read by the target `prod/web`
+    apps/new/values.yaml    not-covered    looks like Helm values, but no target reads it
+    README.md               no-input
+
+A server stores `ChangedFile` as JSON: see `server/store/stored_names.py` before renaming a field.
+The values and the docstring of `Coverage` are part of the published JSON schema.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -13,7 +24,7 @@ class Coverage(StrEnum):
     PLANNED = "planned"
     """A target reads the file."""
     CONFIGURATION = "configuration"
-    """The file is part of the inventory, or has a rule."""
+    """The file configures Foretell itself: it's part of the inventory, or a policy rule."""
     NOT_COVERED = "not-covered"
     """The file looks like deployment input, but no plan shows its effect."""
     OTHER_DEPLOYMENT = "other-deployment"
@@ -24,12 +35,23 @@ class Coverage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ChangedFile:
-    """A file that differs between the revisions. `path` is relative to the repository's root.
+    """A file that differs between the base and the head.
 
-    `targets` are the targets that read a planned file. `note` says why a file isn't planned.
-    For a planned file, it describes a change that no object shows.
-    `charts` are the new versions of the charts that a planned file depends on. `blocks` means that
-    a mandatory rule may apply to a file that isn't covered, so the check fails.
+    Attributes:
+        path: Relative to the repository's root.
+        targets: The targets that read the file.
+        note: Text for the report: why the file isn't planned, or an effect that no diff shows.
+        charts: The file's changed chart dependencies, such as `redis 1.9.0 → 2.0.0`.
+        is_unread: Whether it may be deployment input, but no target reads it, not even a disabled
+            one. `planning/fallback/` tries to render such files on their own.
+        input_type: The detected type of an unread file, such as `Helm`.
+        is_only_input: Whether it only affects rendered Kubernetes objects, which `report/risk.py`
+            requires for a low risk. False if it also configures a tool, or changes template logic.
+        may_have_objects: Whether an uncovered file may deploy objects that bypass the policy rules.
+        blocks: Whether it fails the check, because it's uncovered and a mandatory rule may apply.
+        finding_lines: Where to annotate findings (problems in rendered objects), as
+            `(object, field, line)`, such as `("Deployment/shop/web", "spec.selector", 12)`.
+        causes: The edits in this file that caused a finding, as `(finding's message, line)`.
     """
 
     path: str
@@ -38,25 +60,16 @@ class ChangedFile:
     note: str = ""
     charts: tuple[str, ...] = ()
     is_unread: bool = False
-    """Whether it may be deployment input that no target reads, not even one that is turned off."""
     input_type: str = ""
-    """What an unread file seems to be, such as "Helm"."""
     is_only_input: bool = False
-    """Whether the plans of Kubernetes targets show its whole change.
-
-    They don't if it's also the inventory or the settings of another tool, or if it's a program.
-    """
     may_have_objects: bool = False
-    """Whether it can hold Kubernetes objects that no rule sees."""
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
-    """The object, the field and the line in this file of each finding that is annotated here."""
     causes: tuple[tuple[str, int], ...] = ()
-    """The message of each finding that a line of this file caused, and that line."""
 
 
 def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]]:
-    """Map the message of a finding to the files and lines that caused it."""
+    """Map the message of each finding to the `(path, line)` of the edits that caused it."""
     causes: dict[str, list[tuple[str, int]]] = {}
     for file in files:
         for message, line in file.causes:

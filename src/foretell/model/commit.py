@@ -1,4 +1,12 @@
-"""The report of a commit: the plans of all deployments, and an account of each changed file."""
+"""`CommitReport`: all plans of a commit, combined into one check result and one exit code.
+
+A commit has one plan for each deployment (an application or a piece of infrastructure), and a plan
+has a result for each target, such as a cluster. Changes that no plan shows count too: if all plans
+are empty, but no target reads an edited values file, the check is neutral instead of successful.
+
+`planning/commit.py` builds the report, and `report/` formats it as text, Markdown, HTML and JSON.
+`foretell.api` returns it to other Python programs, so its names are public.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -15,22 +23,38 @@ from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import format_summary_line
 from foretell.text.wording import pluralize
 
+_EXIT_OK = 0
+_EXIT_ERROR = 1
+_EXIT_CHANGES = 2
+_EXIT_BLOCKED = 3
+_EXIT_CODES_WORST_FIRST = (_EXIT_ERROR, _EXIT_BLOCKED, _EXIT_CHANGES, _EXIT_OK)
+
 
 class Risk(StrEnum):
     """What merging a commit takes, the worst first. docs/guides/updates.md defines each."""
 
     BLOCKED = "blocked"
+    """A plan has an error, the change will fail to deploy, or a mandatory rule denies it."""
     UNKNOWN = "unknown"
+    """The effect of a part of the change couldn't be determined."""
     REVIEW = "review"
+    """Any other change that is neither routine nor without effect."""
     ROUTINE = "routine"
+    """Only the versions of the same images and charts go up."""
     NONE = "none"
+    """Only documentation changes, or the rendered objects stay the same."""
 
 
 @dataclass(frozen=True, slots=True)
 class InventorySuggestions:
-    """The YAML that resolves a report's diagnostics and ambiguities, for the inventory at `path`.
+    """Settings to paste into the inventory, so that later plans don't have to guess.
 
-    Unless it `is_needed`, it only removes notes.
+    A server stores this as JSON: see `server/store/stored_names.py` before renaming a field.
+
+    Attributes:
+        path: The inventory file, such as `foretell.yaml`.
+        text: The settings, as YAML.
+        is_needed: False if the settings would only remove notes from the report.
     """
 
     path: str
@@ -38,13 +62,25 @@ class InventorySuggestions:
     is_needed: bool = True
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True)  # no slots, because `cached_property` needs a `__dict__`
 class CommitReport:
-    """Everything that a commit changes, as every output shows it.
+    """Everything that a commit changes.
 
-    `files` is empty if the changed files are unknown. `ambiguities` are the guesses of discovery
-    that a person should confirm. `github` is set if the report is for a pull request.
-    `inventory_changes` describe what a pull request changes in the inventory and its rules.
+    Attributes:
+        tag: The name of the planned version, such as a commit id.
+        ambiguities: Messages about auto-detection's guesses, for a person to confirm.
+        github: The commit and pull request to report on. Also used for GitLab and Gitea.
+        inventory_changes: Messages about edits to Foretell's own configuration and policy rules.
+        base: In CI, the id of the commit that the pull request was compared with.
+        files_url: The prefix of links to files, such as `https://github.com/acme/shop/blob/SHA/`.
+        risk: The result of `report/risk.py`, or None if it hasn't been assessed.
+        lists_files: False if `files` is empty because the changed files are unknown.
+        is_whole: False if some deployments or targets were left out, as with `--deployment`.
+        change_digest: In a blocked CI job, a hash of the changed files' contents. Overrides are
+            tied to it instead of the commit id, so they survive a squash.
+        approvals: The hash that authorizes applying each Terraform result. Never show these: they
+            include the hashes that are withheld from the results of blocked targets.
+        approvers: In CI, the approval rules of both the base and the head.
     """
 
     tag: str
@@ -54,22 +90,14 @@ class CommitReport:
     github: CommitRef | None = None
     inventory_changes: tuple[str, ...] = ()
     base: str = field(default="", compare=False)
-    """The commit that a CI job has compared its pull request with."""
     files_url: str = field(default="", compare=False)
-    """The address on the forge to which a path is appended to see that file of the head."""
     risk: Risk | None = None
-    """None until it's assessed."""
     lists_files: bool = field(default=True, compare=False)
-    """False if the changed files are unknown, as opposed to none."""
     suggestions: InventorySuggestions | None = None
     is_whole: bool = field(default=True, compare=False)
-    """False if the plan leaves out some deployments."""
     change_digest: str = field(default="", compare=False, repr=False)
-    """In a CI job that is blocked: a digest of the changed files' contents. A squash keeps it."""
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
-    """The approvals of its results, including those that blocked targets withhold. Never shown."""
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
-    """In a CI job: who must approve which environment, by the base and by the head."""
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
@@ -88,6 +116,7 @@ class CommitReport:
         """The targets of all plans. If there are several plans, each names its deployment."""
         if len(self.plans) == 1:
             return self.plans[0].targets
+
         names = [plan.deployment_name for plan in self.plans]
         targets: list[TargetRollup] = []
         for plan in self.plans:
@@ -103,12 +132,11 @@ class CommitReport:
 
     @property
     def is_computing(self) -> bool:
-        """Whether a plan hasn't ended yet."""
         return any(plan.status is PlanStatus.COMPUTING for plan in self.plans)
 
     @property
     def failed_plans(self) -> list[PlanReport]:
-        """The plans that failed as a whole."""
+        """The plans that failed as a whole. An error in one target doesn't fail its plan."""
         return [plan for plan in self.plans if plan.status is PlanStatus.FAILED]
 
     @property
@@ -118,12 +146,12 @@ class CommitReport:
 
     @property
     def blocking_files(self) -> list[ChangedFile]:
-        """The files that fail the check, because no rule can see their effect."""
+        """The uncovered files that fail the check, because they may bypass a mandatory rule."""
         return [file for file in self.files if file.blocks]
 
     @property
     def has_unplanned_changes(self) -> bool:
-        """Whether something changes, or may change, that no target shows."""
+        """Whether the commit may have effects that appear in no target's diff."""
         return bool(self.uncovered_files or self.inventory_changes)
 
     @property
@@ -131,40 +159,45 @@ class CommitReport:
         """The conclusion of the commit's check, or None while a plan is computing."""
         if self.is_computing:
             return None
+
         conclusions = {
             choose_conclusion(plan.status, plan.reason, plan.summary) for plan in self.plans
         }
         if self.has_unplanned_changes:
             conclusions.add(Conclusion.FAILURE if self.blocking_files else Conclusion.NEUTRAL)
-        for conclusion in (Conclusion.FAILURE, Conclusion.CANCELED):
-            if conclusion in conclusions:
-                return conclusion
-        if len(conclusions) > 1:
+
+        if Conclusion.FAILURE in conclusions:
+            return Conclusion.FAILURE
+        if Conclusion.CANCELED in conclusions:
+            return Conclusion.CANCELED
+        if len(conclusions) > 1:  # for example, one plan has changes and another has none
             return Conclusion.NEUTRAL
         return conclusions.pop() if conclusions else Conclusion.SUCCESS
 
     @property
     def needs_comment(self) -> bool:
-        """Whether there is a change, a possible change, a warning or a failure to tell about."""
+        """Whether there is a change, a possible change, a warning or a failure to report."""
         return self.has_unplanned_changes or any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)
             for plan in self.plans
         )
 
     def choose_exit_code(self, *, detailed: bool = False, allow_empty: bool = False) -> int:
-        """Return the most severe exit code of the plans.
+        """Return the exit code of `foretell plan`: the most severe one of all plans and files.
 
-        A file that isn't covered counts as a possible change, and so does a changed inventory.
+        Args:
+            detailed: Return 2 instead of 0 if there are changes, or possible changes.
+            allow_empty: Don't treat a plan without targets as an error.
         """
         codes = {
             choose_exit_code(plan.status, plan.summary, detailed=detailed, allow_empty=allow_empty)
             for plan in self.plans
         }
         if self.blocking_files:
-            codes.add(3)
+            codes.add(_EXIT_BLOCKED)
         if self.has_unplanned_changes and detailed:
-            codes.add(2)
-        return next((code for code in (1, 3, 2) if code in codes), 0)
+            codes.add(_EXIT_CHANGES)
+        return min(codes, key=_EXIT_CODES_WORST_FIRST.index, default=_EXIT_OK)
 
     def format_summary_line(self) -> str:
         """Summarize the targets in one line, and count the files that aren't covered."""
@@ -173,13 +206,16 @@ class CommitReport:
         return f"{line}, {pluralize(count, 'changed file')} not covered" if count else line
 
     def list_plan_messages(self) -> Iterator[tuple[PlanReport, str]]:
-        """Yield the failure or warning of each plan. Among several, it names the deployment."""
+        """Yield each plan's failure or warning, prefixed by its deployment if there are several."""
         for plan in self.plans:
             message = describe_failure(plan) if plan.status is PlanStatus.FAILED else plan.message
             if len(self.plans) == 1:
-                yield from [(plan, message)] if message else ()
-            elif message or (plan.summary and not plan.summary.total):
-                yield plan, f"{plan.deployment_name}: {message or 'no target selected'}"
+                if message:
+                    yield plan, message
+            elif message:
+                yield plan, f"{plan.deployment_name}: {message}"
+            elif plan.summary and plan.summary.total == 0:
+                yield plan, f"{plan.deployment_name}: no target selected"
 
 
 def describe_failure(report: PlanReport) -> str:

@@ -1,4 +1,9 @@
-"""Drift: the changes that plans show although the files haven't changed."""
+"""The result of `foretell drift`: differences between the repository and real infrastructure.
+
+The command plans files that haven't changed, so any change in a plan is drift. Only targets that
+are Terraform stacks can be checked. `forges/issue.py` opens an issue for drift, and closes it on
+`NO_DRIFT`, so a failed or empty check must never get that status.
+"""
 
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -25,15 +30,24 @@ class DriftStatus(Enum):
 
 @dataclass(frozen=True, slots=True)
 class DriftReport:
-    """`report` has the checked targets. `unchecked` names the deployments that have others."""
+    """The outcome of one drift check.
+
+    Attributes:
+        report: The plans, reduced to the targets that were checked.
+        unchecked: The names of the deployments that have unsupported targets.
+    """
 
     report: CommitReport
     unchecked: tuple[str, ...] = ()
 
     @classmethod
     def from_plans(cls, report: CommitReport) -> "DriftReport":
-        """Set the unsupported targets aside, and remove the approvals, which nobody reviews."""
-        plans, unchecked = [], []
+        """Drop the unsupported targets, and the hashes that would authorize applying a plan.
+
+        Nobody reviews a drift plan, so it must not be usable as an approval.
+        """
+        plans = []
+        unchecked = []
         for plan in report.plans:
             targets = tuple(
                 aggregate_target(remove_approvals(rollup.target))
@@ -42,17 +56,20 @@ class DriftReport:
             )
             if len(targets) < len(plan.targets):
                 unchecked.append(plan.deployment_name)
+
             if plan.status is not PlanStatus.COMPLETED:
-                plans.append(plan)
+                plans.append(plan)  # keep it even without targets, so that its failure counts
             elif targets:
                 plans.append(replace(plan, targets=targets, summary=summarize(targets)))
+
         return cls(CommitReport(report.tag, tuple(plans)), tuple(dict.fromkeys(unchecked)))
 
     @property
     def status(self) -> DriftStatus:
         """INCOMPLETE unless there are targets, and each has a known result."""
         summary = self.report.summary
-        if self.report.failed_plans or not 0 < summary.total == summary.changed + summary.unchanged:
+        known_count = summary.changed + summary.unchanged
+        if self.report.failed_plans or summary.total == 0 or known_count != summary.total:
             return DriftStatus.INCOMPLETE
         return DriftStatus.DRIFT if summary.changed else DriftStatus.NO_DRIFT
 
@@ -70,20 +87,24 @@ class DriftReport:
 
     def describe_unchecked(self) -> str:
         """Return a sentence about the deployments that can't show drift, or ""."""
+        if not self.unchecked:
+            return ""
         return (
             f"Not checked: {join_names(self.unchecked, _MAX_NAMES)}. Foretell detects drift only "
             "for Terraform deployments whose plans are turned on."
-            if self.unchecked
-            else ""
         )
 
     def compute_digest(self) -> str:
-        """Hash the masked findings. The commit and error messages, which vary, don't count."""
+        """Hash the drift, so that a later run can detect whether it has changed.
+
+        The issue stores this hash, so changing the inputs makes existing drift look new. The commit
+        and error messages are left out, because they vary between runs.
+        """
         targets = self.report.targets
-        findings = [
+        results = [
             (name, classify_target(rollup), rollup.diff)
             for name, rollup in zip(format_target_names(targets), targets, strict=True)
             if classify_target(rollup) is not TargetCategory.UNCHANGED
         ]
         failed = [plan.deployment_slug for plan in self.report.failed_plans]
-        return digest("drift1", findings, failed)
+        return digest("drift1", results, failed)
