@@ -1,6 +1,11 @@
-"""The inventory's setting `approvers`: who must approve an apply in an environment (ADR 56).
+"""Rules for who must approve a Terraform apply in each environment (ADR 56).
 
-Forges ignore case in the names of users and teams, so all names here are in lower case.
+They come from `foretell.yaml`, and `approvals/` checks them after a merge:
+
+    approvers:
+      prod: {users: [kim], teams: [acme/sre], count: 2}
+
+Git hosts ignore case in the names of users and teams, so both classes hold them in lower case.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -11,7 +16,7 @@ from foretell.text.wording import pluralize
 
 @dataclass(frozen=True, slots=True)
 class TeamMembers:
-    """The teams that rules name, as the forge reports them.
+    """Team memberships from the git host, by team name, such as `acme/sre`.
 
     Attributes:
         members: The users in each team.
@@ -38,11 +43,16 @@ class ApproverRule:
 
     @property
     def approvers(self) -> list[str]:
-        """The users and teams, as messages name them."""
+        """The users and teams for messages, such as `["kim", "team acme/sre"]`."""
         return [*self.users, *(f"team {team}" for team in self.teams)]
 
     def explain_shortfall(self, people: Iterable[str], teams: TeamMembers) -> str | None:
-        """Return why the approvals of `people` aren't enough, or None if they are."""
+        """Return why the approvals of `people` aren't enough, or None if they are.
+
+        >>> rule = ApproverRule("prod", users=("kim", "lee"), count=2)
+        >>> rule.explain_shortfall(["Kim", "guest"], TeamMembers())
+        'prod needs 2 approvals (approvers: kim, lee), and so far has 1, from kim'
+        """
         eligible = set(self.users)
         for team in self.teams:
             eligible.update(teams.members.get(team, ()))
@@ -63,7 +73,7 @@ class ApproverRule:
 def describe_weakenings(
     old_rules: Iterable[ApproverRule], new_rules: Iterable[ApproverRule]
 ) -> Iterator[str]:
-    """Yield a line for each way in which the new rules accept more than the old ones."""
+    """Yield a warning for each edit to the rules that makes an approval easier to get."""
     new_by_environment = {rule.environment: rule for rule in new_rules}
     for old in old_rules:
         new = new_by_environment.get(old.environment)

@@ -1,7 +1,15 @@
-"""Diagnostics: what a plan can't see, what it has assumed, and what that means for its result.
+"""Diagnostics: things that a plan couldn't determine or had to assume.
 
-Agents collect diagnostics, and `is_unknown` alone decides which of them make a result Unknown. Code
-reads a diagnostic's reason. Its detail is only shown.
+Agents (plug-ins such as `helm`) return diagnostics with their results. The effect depends on the
+category of the diagnostic's `Reason`, and never on its text (ADR 45):
+
+    Category         Example                             Effect
+    INFORMATIONAL    the branch is behind main           only a note
+    ASSUMPTIONS      an empty file replaces `.env`       the diff is shown, but needs review
+    any other        a chart can't be downloaded         the result is Unknown, unless pre-existing
+
+So a new `Reason` makes results Unknown until you add it to one of the two sets. A server stores the
+classes here as JSON: see `server/store/stored_names.py` before renaming a field or a value.
 """
 
 import json
@@ -16,7 +24,6 @@ from foretell.text.wording import join_names
 ASSUMPTIONS = frozenset(
     {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_STANDALONE, Reason.REPAIRED}
 )
-"""With one of these, a change is shown, but needs review."""
 INFORMATIONAL = frozenset(
     {
         Reason.DEFAULT_VALUES,
@@ -29,7 +36,7 @@ INFORMATIONAL = frozenset(
         Reason.NOTE,
     }
 )
-"""These change neither the result nor the risk. All other reasons hide a part of the deployment."""
+
 ABOUT_DESTINATION = frozenset(
     {
         Reason.UNKNOWN_CLUSTERS,
@@ -40,18 +47,25 @@ ABOUT_DESTINATION = frozenset(
         Reason.OWN_ARTIFACT,
     }
 )
-"""With one of these, it's unknown whether and where a deployer deploys a path."""
+"""Reasons that leave open whether Flux or Argo CD deploys a path, and to which cluster."""
+
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnostic:
-    """One thing that a plan isn't sure of. Its texts are masked before it leaves the agent.
+    """One uncertainty in a plan. Secrets in its texts are masked before it leaves the agent.
 
-    `subject` is the title of the object, or of the Flux or Argo CD object or the release whose
-    source it's about. It's "" for the target's own source. A diagnostic `is_preexisting` if the
-    base has it too, and the change doesn't touch what it's about.
+    Attributes:
+        detail: Text for the user, such as `secrets.yaml is encrypted with git-crypt`.
+        subject: The affected object or release, such as `Kustomization/flux-system/apps`. It's ""
+            for the top-level directory or chart that the agent renders.
+        is_preexisting: Whether the base has the same problem, and the change doesn't touch the
+            affected objects.
+        suggestion: Settings that would resolve it, from `make_suggestion`, or "" if there are none.
+        is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
+            with a kustomization that lists a missing file.
     """
 
     reason: Reason
@@ -59,13 +73,10 @@ class Diagnostic:
     subject: str = ""
     is_preexisting: bool = False
     suggestion: str = field(default="", compare=False)
-    """The settings that would resolve it, from `make_suggestion`, or "" if none can."""
     is_certain: bool = field(default=False, compare=False)
-    """For a new error: whether no deployer could avoid it."""
 
     @property
     def is_assumption(self) -> bool:
-        """Whether the change is shown on an assumption."""
         return self.reason in ASSUMPTIONS
 
     @property
@@ -75,7 +86,7 @@ class Diagnostic:
 
 
 class AssumptionKind(StrEnum):
-    """Why a whole target is planned on an assumption (ADR 41)."""
+    """Why a whole target, such as a chart or an overlay, is planned on a guess (ADR 41)."""
 
     NO_DEPLOYER = "no-owner"
     """Discovery has found the target, but no Flux or Argo CD object that deploys it."""
@@ -91,19 +102,28 @@ class AssumptionKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """An assumption about a target, made before it's planned. It becomes a diagnostic."""
+    """A guess that `discovery/` or `planning/fallback/` makes about a target before it's planned.
+
+    `engine/outcomes/assumptions.py` turns it into a diagnostic of the result.
+
+    Attributes:
+        is_probably_undeployed: True for targets such as examples. Even their certain render errors
+            don't become blocking findings.
+    """
 
     kind: AssumptionKind
     detail: str
     suggestion: str = ""
     is_probably_undeployed: bool = False
-    """Whether the target is something like an example, so that not even a certain error blocks."""
 
 
 def make_suggestion(**settings: object) -> str:
-    """Return settings as JSON: keys of `discovery`, or of the config of the diagnostic's target.
+    """Encode suggested settings, which `planning/suggestions.py` turns into YAML for the user.
 
-    `planning/suggestions.py` puts each in its place in the inventory.
+    Each key belongs to the inventory's `discovery` section, or to the agent's config.
+
+    >>> make_suggestion(branch="release-2")
+    '{"branch": "release-2"}'
     """
     return json.dumps(settings)
 
@@ -116,7 +136,11 @@ def is_unknown(diagnostics: Iterable[Diagnostic]) -> bool:
 
 
 def diagnose_no_changes(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
-    """Return what keeps equal objects from proving "No changes", such as a placeholder."""
+    """For an empty diff, return one diagnostic that makes it Unknown, or none if it's reliable.
+
+    Equal renders don't prove "No changes" if they used a substitute for a real input, such as an
+    empty `.env` file, or a helmfile's unevaluated `requiredEnv`.
+    """
     for diagnostic in diagnostics:
         if diagnostic.reason is Reason.ASSUMED_SOURCE:
             continue  # if the source is another repository, this change doesn't reach it at all
@@ -127,33 +151,45 @@ def diagnose_no_changes(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
 
 
 def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
-    """Yield a sentence for each diagnostic. Those that differ only in their subject share one."""
-    subjects = defaultdict[Diagnostic, set[str]](set)
+    """Yield a sentence for each group of diagnostics that differ only in their subject.
+
+    >>> list(describe_diagnostics([Diagnostic(Reason.NOT_FETCHED, "timeout", "HelmRelease/web")]))
+    ['changes are unknown for HelmRelease/web: timeout']
+    """
+    subjects_by_group = defaultdict[Diagnostic, set[str]](set)
     for diagnostic in diagnostics:
-        subjects[
-            Diagnostic(diagnostic.reason, diagnostic.detail, "", diagnostic.is_preexisting)
-        ].add(diagnostic.subject)
-    for diagnostic, titles in list(subjects.items())[:_MAX_SENTENCES]:
-        names = join_names(sorted(titles - {""}), limit=1)
-        yield _describe(diagnostic, names)[:_MAX_SENTENCE_LENGTH]
-    if len(subjects) > _MAX_SENTENCES:
-        yield f"and {len(subjects) - _MAX_SENTENCES} more"
-
-
-def _describe(diagnostic: Diagnostic, names: str) -> str:
-    if diagnostic.reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
-        return diagnostic.detail
-    if not diagnostic.hides_objects:
-        return (
-            f"{names}: {diagnostic.detail}"
-            if names and diagnostic.is_assumption
-            else diagnostic.detail
+        group = Diagnostic(
+            diagnostic.reason, diagnostic.detail, is_preexisting=diagnostic.is_preexisting
         )
-    if diagnostic.reason is Reason.NEW_ERROR:
-        return f"cannot render {names}: {diagnostic.detail}" if names else diagnostic.detail
-    if diagnostic.reason is Reason.NOT_COMPARABLE:
-        return f"it is unknown whether {names} changes: {diagnostic.detail}"
+        subjects_by_group[group].add(diagnostic.subject)
+
+    for group, subjects in list(subjects_by_group.items())[:_MAX_SENTENCES]:
+        names = join_names(sorted(subjects - {""}), limit=1)
+        yield _format_sentence(group, names)[:_MAX_SENTENCE_LENGTH]
+
+    omitted_count = len(subjects_by_group) - _MAX_SENTENCES
+    if omitted_count > 0:
+        yield f"and {omitted_count} more"
+
+
+def _format_sentence(diagnostic: Diagnostic, names: str) -> str:
+    """Combine the detail with the names of its subjects, which may be ""."""
+    reason = diagnostic.reason
+    detail = diagnostic.detail
+
+    # These details need no prefix, as in `Kustomization/flux-system/apps is resumed`.
+    if reason in INFORMATIONAL or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
+        return detail
+    if reason in ASSUMPTIONS:
+        return f"{names}: {detail}" if names else detail
+
+    if reason is Reason.NEW_ERROR:
+        return f"cannot render {names}: {detail}" if names else detail
+    if reason is Reason.NOT_COMPARABLE:
+        return f"it is unknown whether {names} changes: {detail}"
     if diagnostic.is_preexisting:
-        subject = f"some objects of {names}" if names else "some objects"
-        return f"{subject} can't be shown, but this change doesn't touch them: {diagnostic.detail}"
-    return f"changes are unknown{names and ' for '}{names}: {diagnostic.detail}"
+        objects = f"some objects of {names}" if names else "some objects"
+        return f"{objects} can't be shown, but this change doesn't touch them: {detail}"
+    if names:
+        return f"changes are unknown for {names}: {detail}"
+    return f"changes are unknown: {detail}"

@@ -1,11 +1,21 @@
-"""Findings: what a change does to a cluster that its diff doesn't show."""
+"""Findings: problems that a change causes, but that aren't obvious from its diff.
+
+The checks in `kubernetes/findings/` and `terraform/plan/findings.py` produce them, and reports and
+policy rules read them. For example, editing a Deployment's selector gives:
+
+    Finding(Severity.FAILS, Check.IMMUTABLE_FIELD, "Deployment/shop/web", "spec.selector", message)
+
+Findings are returned by the API and stored as JSON (see `server/store/stored_names.py` for
+renames). The docstrings of `Finding`, `Severity` and the members of `Check` are published: run
+`make reference` after editing them.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
 NOT_VALIDATED = "no API server validated this change"
-"""The start of the message of `not-checked`, if kube-apiserver can't be downloaded or started."""
+"""The prefix of a `not-checked` message if kube-apiserver can't be downloaded or started."""
 
 
 class Severity(StrEnum):
@@ -16,8 +26,82 @@ class Severity(StrEnum):
     BREAKS = "breaks"
     """The cluster accepts the change, and something that worked stops working."""
     NOTE = "note"
+    """A side effect or a possible problem, such as a restart of pods."""
 
 
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One problem that a change introduces. All its texts are masked.
+
+    `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
+    be empty. `message` can be read without them, and has code in backticks.
+
+    The other fields repeat those parts of the message that reports lay out themselves. `reason`
+    says why a workload is down, or why no plan of this repository can check something. `validator`
+    is the API server that has refused the object, and `snippet` is code to paste.
+    """
+
+    severity: Severity
+    check: str  # for built-in checks, a value of `Check`
+    object: str
+    field: str
+    message: str
+    reason: str = ""
+    validator: str = ""
+    snippet: str = ""
+
+    @property
+    def statement(self) -> str:
+        """The message without the validator and the snippet."""
+        return self.message.removesuffix(format_message_ending(self.validator, self.snippet))
+
+
+def format_message_ending(validator: str = "", snippet: str = "") -> str:
+    """Return the suffix that checks append to a message, and that `Finding.statement` removes.
+
+    >>> format_message_ending(validator="kube-apiserver 1.31")
+    ' (kube-apiserver 1.31)'
+    """
+    attribution = f" ({validator})" if validator else ""
+    code_block = f"\n```\n{snippet}\n```" if snippet else ""
+    return attribution + code_block
+
+
+@dataclass(frozen=True, slots=True)
+class Amendment:
+    """An instruction to replace a finding when its cluster is planned again.
+
+    `planning/reverts.py` creates one if a change restores an earlier value of an immutable field.
+    The cluster probably never accepted the value in between, so the failure becomes a note.
+
+    Attributes:
+        identifier: The `Resource.identifier` of the cluster or application that has the finding.
+    """
+
+    identifier: str
+    finding: Finding
+    replacement: Finding
+
+
+def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Return each finding once, the worst first. Those of one severity keep their order."""
+    worst_first = list(Severity)
+    unique = dict.fromkeys(findings)
+    return tuple(sorted(unique, key=lambda finding: worst_first.index(finding.severity)))
+
+
+def is_preexisting_limit(finding: Finding) -> bool:
+    """Return whether a check was skipped for a lasting reason, such as a CRD that isn't in git.
+
+    Only these `not-checked` notes have a `reason`. One about a failure of this run, such as a
+    kube-apiserver that didn't start, has none.
+    """
+    is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
+    return is_note and bool(finding.reason)
+
+
+# Users refer to these values in their configuration, so don't change them. A "deployer" is the Helm
+# release, Argo CD Application or Flux object that applies an object.
 class Check(StrEnum):
     """The name of a check. Its docstring tells users what to do, in docs/reference/findings.md."""
 
@@ -185,56 +269,3 @@ class Check(StrEnum):
     isn't in the rendered manifests, the object is encrypted or has a placeholder, or kube-apiserver
     is missing. If the API server crashes twice on a change, this finding has the severity
     `fails`."""
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """One problem that a change introduces. All its texts are masked.
-
-    `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
-    be empty. `message` can be read without them, and has code in backticks.
-
-    The other fields repeat those parts of the message that reports lay out themselves. `reason`
-    says why a workload is down, or why no plan of this repository can check something. `validator`
-    is the API server that has refused the object, and `snippet` is code to paste.
-    """
-
-    severity: Severity
-    check: str
-    object: str
-    field: str
-    message: str
-    reason: str = ""
-    validator: str = ""
-    snippet: str = ""
-
-    @property
-    def statement(self) -> str:
-        """The message without the validator and the snippet."""
-        return self.message.removesuffix(format_message_ending(self.validator, self.snippet))
-
-
-def format_message_ending(validator: str = "", snippet: str = "") -> str:
-    """Return the end of a finding's message that has this validator and this snippet."""
-    return (f" ({validator})" if validator else "") + (f"\n```\n{snippet}\n```" if snippet else "")
-
-
-@dataclass(frozen=True, slots=True)
-class Amendment:
-    """What the history of the target branch makes of a finding of the resource `identifier`."""
-
-    identifier: str
-    finding: Finding
-    replacement: Finding
-
-
-def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return each finding once, the worst first. Those of one severity keep their order."""
-    severities = list(Severity)
-    return tuple(sorted(dict.fromkeys(findings), key=lambda item: severities.index(item.severity)))
-
-
-def is_preexisting_limit(finding: Finding) -> bool:
-    """Return whether a finding only names something that no plan of this repository can check."""
-    is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
-    return is_note and bool(finding.reason)

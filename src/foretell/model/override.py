@@ -1,7 +1,11 @@
-"""Overrides of a rule's denial, and the role and number of people that they require.
+"""Overrides: decisions by people to accept a change that a policy rule has denied.
 
 An overridden denial no longer blocks, but stays visible, with the people and reasons. A rule that
 failed to evaluate can't be overridden, because its result is unknown.
+
+`engine/steps/override.py` (on a server) and `approvals/overrides.py` (in CI) authorize each person
+and create the overrides. This module only counts them. `Override` and `OverrideRequirement` are
+part of the API's schema, and are stored as JSON (see `server/store/stored_names.py` for renames).
 """
 
 from collections.abc import Iterable
@@ -33,7 +37,12 @@ class Override:
 
 @dataclass(frozen=True, slots=True)
 class PlanOverride:
-    """An override of a policy's rule on one target, or on all targets if `target_id` is None."""
+    """An override, and the denial in a plan that it applies to.
+
+    Attributes:
+        policy, rule: The names of the policy and of its rule.
+        target_id: The cluster or stack that was denied, or None for all targets of the plan.
+    """
 
     override: Override
     policy: str
@@ -46,7 +55,7 @@ class PlanOverride:
 
 
 def normalize_token_name(token_name: str) -> str:
-    """Return a key that is equal for all tokens of one person."""
+    """Return the identity behind an API token's name: "Kim " and "kim" are one person."""
     return token_name.strip().casefold()
 
 
