@@ -1,4 +1,9 @@
-"""The state that a target was compared with."""
+"""Record which state the diff of a target (a cluster or Terraform stack) is relative to.
+
+Agents return the commits that they have planned. `engine/outcomes/baseline.py` uses them to warn
+about an outdated branch or deployment (ADR 49), and reports show them. The values appear in the API
+and are stored as JSON: see `server/store/stored_names.py` before renaming a field.
+"""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -20,10 +25,14 @@ class Baseline(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ComparedRevisions:
-    """The two sides of one invocation. What is unknown is empty.
+    """The two states that one agent has compared for one target. Unknown fields are empty.
 
-    `version` is the name of the `baseline`: a tag or a commit. If the proposed commit was merged
-    into the target branch for the plan, `merged_into` is the commit of that branch.
+    Attributes:
+        version: The display name of the baseline: a tag such as `1.4.0`, or a commit id.
+        current_commit: The commit on the old side of the diff.
+        proposed_commit: The commit on the new side.
+        merged_into: If the proposed commit was merged into the target branch for this plan, the
+            commit of that branch.
     """
 
     baseline: Baseline | None = None

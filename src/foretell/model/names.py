@@ -1,31 +1,51 @@
-"""What reports call a target. Discovery decides that, and puts it into the resource's metadata."""
+"""Display names for auto-detected targets, such as "web on prod" for `apps/web/overlays/prod`.
+
+`discovery/` chooses the names, and passes them to the reports in the metadata of the target's
+inventory resource. A server stores both the metadata keys and the fields of `TargetNames`: see
+`server/store/stored_names.py` before renaming a field.
+"""
 
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-_APPLICATION, _DESTINATION, _DECLARED = (
-    "foretell/application",
-    "foretell/place",
-    "foretell/declared",
-)
+_APPLICATION: Final = "foretell/application"
+_DESTINATION: Final = "foretell/place"
+_DECLARED: Final = "foretell/declared"
+
 DEFAULTS_DESTINATION: Final = "defaults"
-"""The destination of a chart's defaults, if its values files have their own."""
+"""The destination shown for a chart's default values, next to `prod` for `values-prod.yaml`."""
+
 _COLLECTION: Final = re.compile(
-    r"(?:cluster-|all-)?(?:apps?|applications|infra|infrastructure|clusters?|config|configs"
-    r"|bases?|overlays?|components?|templates?|resources|manifests|charts?|patches|deploy"
-    r"|deployments?|k8s|kubernetes|kustomize|helm|namespaces|flux|flux-cluster|root"
-    r"|(?:flux-|kube-)?system|envs?|environments|common|shared|default|controllers|releases|src"
-    r"|crds|assumed|dev|development|test|staging|stage|stg|uat|prod|production)|\.?"
+    r"""
+    (?: cluster- | all- )?
+    (?:
+        # Groups of applications
+        apps? | applications | infra | infrastructure | clusters? | namespaces | controllers
+        | releases | crds | common | shared | default | root | (?: flux- | kube- )? system
+        # Directory layouts
+        | configs? | bases? | overlays? | components? | templates? | resources | manifests
+        | charts? | patches | deploy | deployments? | src | envs? | environments
+        # Tools
+        | k8s | kubernetes | kustomize | helm | flux | flux-cluster
+        # Environments. Foretell uses `assumed` for files that it renders on their own.
+        | assumed | dev | development | test | staging | stage | stg | uat | prod | production
+    )
+    | \.?  # the repository's root: "." or ""
+    """,
+    re.VERBOSE,
 )
 
 
 @dataclass(frozen=True, slots=True)
 class TargetNames:
-    """A target's application, and its cluster or environment. An unnamed `destination` is "".
+    """The names under which reports show a target.
 
-    If it `is_declared`, the inventory has named the application, so its objects don't rename it.
+    Attributes:
+        destination: The cluster or environment, or "" if it has no name.
+        is_declared: Whether the user has configured the application's name. Otherwise, reports
+            may prefer a name from the rendered objects.
     """
 
     application: str
@@ -34,17 +54,27 @@ class TargetNames:
 
     def to_metadata(self) -> dict[str, str]:
         """Return the entries for a resource's metadata."""
-        declared = {_DECLARED: "true"} if self.is_declared else {}
-        return {_APPLICATION: self.application, _DESTINATION: self.destination, **declared}
+        metadata = {_APPLICATION: self.application, _DESTINATION: self.destination}
+        if self.is_declared:
+            metadata[_DECLARED] = "true"
+        return metadata
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> "TargetNames | None":
         """Return the names of a resource, or None if it wasn't discovered."""
         if _APPLICATION not in metadata:
             return None
-        return cls(metadata[_APPLICATION], metadata.get(_DESTINATION, ""), _DECLARED in metadata)
+        return cls(
+            application=metadata[_APPLICATION],
+            destination=metadata.get(_DESTINATION, ""),
+            is_declared=_DECLARED in metadata,
+        )
 
 
 def is_collection(name: str) -> bool:
-    """Return whether a directory or a Kustomization with this name may have any application."""
+    """Return whether a directory's or Kustomization's name is too generic to name an application.
+
+    >>> is_collection("cluster-apps"), is_collection("prod"), is_collection("cert-manager")
+    (True, True, False)
+    """
     return bool(_COLLECTION.fullmatch(name))

@@ -1,7 +1,10 @@
-"""Decide which commit a version means, and record what a plan has compared it with.
+"""Determine which git commit to plan for a version (ADR 49).
 
-A version's tag is only a name, such as `pr-456-abc123`. Git needn't know it, so a request can name
-the commit in other fields. `choose_revision` reads those for every agent.
+A version's tag is only a name, and may not exist in git. So a request can name its commit in other
+fields, which `choose_revision` reads in the same way for Helm, Argo CD and Terraform:
+
+    {"tag": "pr-456-abc123", "metadata": {"commit": "abc123"}}    ->  abc123
+    {"tag": "pr-456-abc123", "metadata": {"pr": "456"}}           ->  refs/pull/456/head
 """
 
 import re
@@ -15,34 +18,43 @@ COMMIT_KEYS: Final = ("commit", "git/sha")
 """The keys in a version's metadata that name its commit."""
 _PULL_REQUEST_KEYS: Final = ("pr", "github/pull-request")
 _COMMIT: Final = re.compile(r"[0-9a-f]{4,64}")
-_FULL_COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
-_NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
-_PINNED = re.compile(
-    r"[0-9a-f]{7,64}|(?:[\w./-]{1,100}[-/]v|v)?\d+\.\d+\.\d[\w.+-]*|refs/tags/[\w./+-]+"
+_FULL_COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")  # SHA-1 or SHA-256
+_PR_NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
+_PINNED: Final = re.compile(
+    r"""
+      [0-9a-f]{7,64}                                    # a commit id
+    | (?:[\w./-]{1,100}[-/]v|v)? \d+\.\d+\.\d [\w.+-]*  # 1.2.3, v1.2.3-rc.1, charts/web-v1.2.3
+    | refs/tags/[\w./+-]+
+    """,
+    re.VERBOSE,
 )
 
 
 def choose_revision(
     version: Version, head: CommitRef | None, *, is_deployed: bool, is_tag_in_git: bool
 ) -> str:
-    """Return the git revision that a version means, or "" if no field names one.
+    """Return the git revision for a version, or "" if no field names one.
 
-    `head` is the `github` of the request. `is_tag_in_git` means that the version's tag is a git tag
-    or a full commit id. Such a version, for example a rollback, is planned as it is, and `head`
-    only says where to report it. A pull request can't stand for a version that `is_deployed`,
-    because it may have moved on.
+    Args:
+        head: The commit that the plan is reported on (`PlanRequest.github`).
+        is_deployed: True for the version that is running, and False for the proposed one.
+        is_tag_in_git: Whether the version's tag is a git tag or a full commit id.
     """
     if commits := _read_metadata(version.metadata, COMMIT_KEYS, _COMMIT):
-        return max(commits.values(), key=len)
+        return max(commits.values(), key=len)  # the least abbreviated id
+
+    # The tag wins over `head`: a rollback to `v1.4.0` is only reported on that commit.
     if is_tag_in_git:
         return version.tag
+
+    # A pull request can't identify a deployed version, because it may have newer commits by now.
     if is_deployed:
         return ""
+
     if head:
         return head.sha.lower()
-    for number in _read_metadata(version.metadata, _PULL_REQUEST_KEYS, _NUMBER).values():
-        return f"refs/pull/{number}/head"
-    return ""
+    numbers = list(_read_metadata(version.metadata, _PULL_REQUEST_KEYS, _PR_NUMBER).values())
+    return f"refs/pull/{numbers[0]}/head" if numbers else ""
 
 
 def require_commit(request: PlanRequest) -> str:
@@ -65,11 +77,13 @@ def require_commit(request: PlanRequest) -> str:
 def reject_contradictions(metadata: JsonObject, head: CommitRef | None) -> None:
     """Raise InvalidRequest if a request names two different commits or pull requests."""
     commits = _read_metadata(metadata, COMMIT_KEYS, _COMMIT)
-    numbers = _read_metadata(metadata, _PULL_REQUEST_KEYS, _NUMBER)
+    numbers = _read_metadata(metadata, _PULL_REQUEST_KEYS, _PR_NUMBER)
     if head:
         commits["github.sha"] = head.sha.lower()
     if head and head.pr_number:
         numbers["github.prNumber"] = str(head.pr_number)
+
+    # Commit ids may be abbreviated, so `abc1` agrees with `abc123`.
     longest = max(commits.values(), key=len, default="")
     if not all(longest.startswith(commit) for commit in commits.values()):
         raise _make_contradiction("commits", commits)
@@ -88,10 +102,22 @@ def is_same_commit(left: str, right: str) -> bool:
     return bool(shorter) and longer.startswith(shorter)
 
 
+def is_pinned(revision: str) -> bool:
+    """Guess from its name whether a revision is a commit or a tag, as opposed to a branch.
+
+    >>> is_pinned("v1.2.3"), is_pinned("release-1.2.3"), is_pinned("main")
+    (True, False, False)
+    """
+    return bool(_PINNED.fullmatch(revision))
+
+
 def _read_metadata(
     metadata: JsonObject, keys: tuple[str, ...], pattern: re.Pattern[str]
 ) -> dict[str, str]:
-    """Return the values that match `pattern`, by field. Metadata is free text, so others don't."""
+    """Return the valid values by field path, such as `{"metadata.commit": "abc123"}`.
+
+    Metadata is free text, so a value that doesn't match `pattern` is ignored, and isn't an error.
+    """
     values = {}
     for key in keys:
         value = str(metadata.get(key, "")).lower()
@@ -104,8 +130,3 @@ def _make_contradiction(noun: str, values: dict[str, str]) -> InvalidRequest:
     fields = ", ".join(f"{field} is {value}" for field, value in values.items())
     message = f"the request names different {noun}: {fields}. Send the same one in each field"
     return InvalidRequest(message, [Problem("body", next(iter(values)), message)])
-
-
-def is_pinned(revision: str) -> bool:
-    """Guess from its name whether a revision is a commit or a tag."""
-    return bool(_PINNED.fullmatch(revision))

@@ -5,7 +5,7 @@ format: `{env: DATABASE_URL, placeholder: "postgres://app:????????@db/app"}`.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest, Problem
 
@@ -13,13 +13,29 @@ PLACEHOLDER = "placeholder"
 _REFERENCE_KINDS = ("env", "file")
 
 
-def read_secret_reference(value: Mapping[str, Any]) -> tuple[str, str] | None:
-    """Return ("env", NAME) or ("file", PATH) if the map is a reference, else None."""
-    items = [item for item in value.items() if item[0] != PLACEHOLDER]
-    if len(items) != 1:
+class SecretReference(NamedTuple):
+    """The location of a secret: `("env", variable name)` or `("file", path)`."""
+
+    kind: str
+    name: str
+
+
+def read_secret_reference(value: Mapping[str, Any]) -> SecretReference | None:
+    """Parse a map as a reference. Return None for ordinary data, such as a map with other keys.
+
+    >>> read_secret_reference({"env": "TOKEN", "placeholder": "????"})
+    SecretReference(kind='env', name='TOKEN')
+    >>> read_secret_reference({"env": "prod", "region": "eu"}) is None
+    True
+    """
+    keys = [key for key in value if key != PLACEHOLDER]
+    if len(keys) != 1:
         return None
-    kind, name = items[0]
-    return (kind, name) if kind in _REFERENCE_KINDS and isinstance(name, str) else None
+
+    kind = keys[0]
+    if kind in _REFERENCE_KINDS and isinstance(value[kind], str):
+        return SecretReference(kind, value[kind])
+    return None
 
 
 def reject_secret_references(fields: Mapping[str, Any]) -> None:
@@ -36,15 +52,19 @@ def reject_secret_references(fields: Mapping[str, Any]) -> None:
         raise InvalidRequest(f"{', '.join(paths)}: {message}", problems)
 
 
-def find_secret_references(value: Any, path: str = "") -> Iterator[tuple[str, tuple[str, str]]]:
-    """Yield each reference in `value` with its path, as `read_secret_reference` returns it."""
+def find_secret_references(value: Any, path: str = "") -> Iterator[tuple[str, SecretReference]]:
+    """Yield each reference in a JSON value with its path. `path` is that of `value` itself.
+
+    >>> list(find_secret_references({"tokens": [{"env": "TOKEN"}]}, "config"))
+    [('config.tokens[0]', SecretReference(kind='env', name='TOKEN'))]
+    """
     if isinstance(value, Mapping):
         # Ignore null values: merging configs turns `{env: X, other: null}` into `{env: X}`.
-        items = {key: item for key, item in value.items() if item is not None}
-        if reference := read_secret_reference(items):
+        non_null = {key: child for key, child in value.items() if child is not None}
+        if reference := read_secret_reference(non_null):
             yield path, reference
-        for key, item in value.items():
-            yield from find_secret_references(item, f"{path}.{key}")
+        for key, child in value.items():
+            yield from find_secret_references(child, f"{path}.{key}")
     elif isinstance(value, list | tuple):
-        for index, item in enumerate(value):
-            yield from find_secret_references(item, f"{path}[{index}]")
+        for index, child in enumerate(value):
+            yield from find_secret_references(child, f"{path}[{index}]")
