@@ -1,4 +1,17 @@
-"""Plans: their ids, requests, states and transitions."""
+"""A plan: a request to preview one version of a deployment, and the state of that request.
+
+The steps in `engine/steps/` move a plan through its life cycle:
+
+    submit     creates it as `computing`
+    fan_out    saves its targets (clusters or stacks), and an invocation for each agent of each
+    settle     calls `complete` once all invocations have finished
+
+Until then, it can `fail` for any `PlanReason`. Both end states are final.
+
+A server stores `Plan` as a table row, and its `PlanRequest` as JSON (see
+`server/store/stored_names.py` for renames). The request's fields are also hashed to recognize
+repeated requests, so adding or renaming one changes those hashes.
+"""
 
 import json
 from collections.abc import Mapping
@@ -22,7 +35,7 @@ InvocationId = NewType("InvocationId", str)
 ResultId = NewType("ResultId", str)
 
 JsonObject = Mapping[str, Any]
-"""A JSON object."""
+
 WEBHOOK_KEY_PREFIX = "webhook:"
 """Marks the idempotency keys of plans that a GitHub webhook started, and of their retries."""
 
@@ -46,7 +59,7 @@ class PlanReason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CommitRef:
-    """The commit and optional pull request on which a plan is reported, on any forge."""
+    """The commit and optional pull request on which a plan is reported, on any git host."""
 
     owner: str
     repo: str
@@ -56,17 +69,21 @@ class CommitRef:
 
 @dataclass(frozen=True, slots=True)
 class WebhookContext:
-    """Options for reporting a plan on GitHub. The server sets them; a request can't.
+    """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    `other_deployment_count` is the number of other deployments that use the repository. It's None
-    if the repository wasn't verified to belong to the workspace, and then nothing is reported.
+    A plan from the API has only `other_deployment_count`. `engine/steps/pull_request/` sets the
+    other fields for plans that a webhook starts.
 
-    The other fields are set if the webhook started the plan. All such plans of a pull request's
-    head share one comment and one check. `merge_base` is the commit at which the head left
-    `base_branch`, or "" if it's unknown. `is_requested` means that a comment asked for this plan.
-    `is_untouched` means that the pull request changes none of the deployment's files.
-    For a merge group, `queued_heads` has the head commit of each pull request in it, by its key.
-    `change_digest` identifies the contents of the changed files, or is None if they're unknown.
+    Attributes:
+        other_deployment_count: The number of other deployments that use the repository. None if
+            the repository isn't verified to belong to the workspace: then nothing is reported.
+        pull_request_key: `PullRequest.key`, such as `github.com/acme/shop#7`. Plans with the same
+            key and commit share one comment and one check.
+        merge_base: The commit at which the head left `base_branch`, or "" if it's unknown.
+        is_requested: Whether a `foretell plan` comment started the plan.
+        is_untouched: Whether the pull request changes none of the deployment's files.
+        queued_heads: For a merge queue's group, maps each pull request's key to its head commit.
+        change_digest: A hash of the changed files' contents, or None if they're unknown.
     """
 
     other_deployment_count: int | None = None
@@ -87,12 +104,17 @@ class WebhookContext:
 
 @dataclass(frozen=True, slots=True)
 class PlanRequest:
-    """The proposed version, and the targets to plan it for. Empty selectors select all targets.
+    """The proposed version, and the targets to plan it for.
 
-    For a retry, `retry_of` is the earlier plan, whose errored targets are planned again. If
-    `retry_target` is set too, only the targets with the same error as that target are retried.
-
-    With `plans_all`, a plan of two revisions also renders what the change can't affect.
+    Attributes:
+        tag, name, config, metadata: The proposed `Version`. The tag is a name such as `1.5.0`.
+        job_agent_config: The client's overrides of the agents' config, such as Helm `values`.
+        github: Where to post the report. Also used for GitLab and Gitea.
+        environment_selector, resource_selector: CEL filters for the targets, such as
+            `environment.name == "prod"`. An empty one selects all.
+        retry_of: For a retry, the earlier plan whose errored targets are planned again.
+        retry_target: Limits the retry to the targets with the same error as this one.
+        plans_all: Also render the charts and directories that the change can't affect.
     """
 
     tag: str
@@ -118,9 +140,14 @@ class PlanRequest:
 class Plan:
     """One request and its state.
 
-    `fanned_out_at` is set in the transaction that saves the targets. After that, the plan is
-    completed when every invocation is settled. `message` explains a failure. `overrides` counts the
-    overrides of the plan's denials. Each new override changes the report.
+    Attributes:
+        deadline_at: When the plan times out, if it's still computing.
+        expires_at: When the plan stops being visible, if it has ended.
+        fanned_out_at: Set in the transaction that saves the targets. Until then, the absence of
+            running invocations doesn't mean that the plan is complete.
+        message: The explanation of a failure.
+        overrides: The number of overrides of policy denials. Each changes the report, so the
+            count is part of the web page's cache key.
     """
 
     id: PlanId
@@ -157,27 +184,28 @@ class Plan:
 
 
 def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str | None:
-    """Return a key for the deployment, pull request and selectors. None without a pull request.
+    """Return the key by which a new plan supersedes older ones, or None without a pull request.
 
-    A new plan supersedes the older plans that have the same key. The webhook's plans have their own
-    keys, because they have their own comment and check.
+    Keys are stored, so after a change of format, new plans wouldn't supersede existing ones.
+
+    >>> request = PlanRequest("v2", github=CommitRef("Acme", "shop", "abc123", pr_number=7))
+    >>> make_supersede_key(DeploymentId("web"), request)
+    '["web","acme","shop",7,"",""]'
     """
     github = request.github
     if github is None or github.pr_number is None:
         return None
+
+    parts = [deployment_id, github.owner.lower(), github.repo.lower(), github.pr_number]
+
     # Hash the selectors: the key is indexed, and PostgreSQL limits an index entry to 2,704 bytes.
-    selector_hashes = [
-        selector and sha256(selector.encode()).hexdigest()
-        for selector in (request.environment_selector, request.resource_selector)
-    ]
-    parts = [
-        deployment_id,
-        github.owner.lower(),
-        github.repo.lower(),
-        github.pr_number,
-        *selector_hashes,
-        *(["webhook"] if request.webhook.pull_request_key else []),
-    ]
+    for selector in (request.environment_selector, request.resource_selector):
+        parts.append(sha256(selector.encode()).hexdigest() if selector else "")
+
+    # Plans from the webhook and from the API have separate comments and checks, so both must run.
+    if request.webhook.pull_request_key:
+        parts.append("webhook")
+
     return json.dumps(parts, ensure_ascii=False, separators=(",", ":"))
 
 

@@ -1,4 +1,15 @@
-"""Pull requests, their events, and the filters that decide which of them are planned."""
+"""GitHub webhook events, and the filters that decide which pull requests a server plans.
+
+`forges/github/events.py` parses a webhook delivery into an `Event`. The server queues it under the
+key from `get_pr_or_commit_key`, and `engine/steps/pull_request/` then starts the plans. Keys are:
+
+    github.com/acme/shop#7        a pull request
+    github.com/acme/shop#7@SHA    its merge group: the commit that a merge queue tests for it
+    github.com/acme/shop@SHA      a commit whose check should run again
+
+The keys are stored, so keep their format. Events and `PullRequest` are stored as JSON: see
+`server/store/stored_names.py` before renaming a field.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,11 +23,13 @@ from foretell.model.plan import CommitRef
 class PullRequest:
     """The state of a pull request at one moment.
 
-    `updated_at` has a resolution of one second, so two states can have the same time. `is_fork` is
-    true if the head is in another repository than the base, or in a deleted one.
-
-    With `is_merge_group`, this is the pull request's entry in a merge queue. `sha` and `branch` are
-    then the queue's, and also contain the pull requests ahead of it.
+    Attributes:
+        sha, branch: The head commit and the name of its branch.
+        base: The name of the target branch, such as `main`.
+        updated_at: Has a resolution of one second, so two states can have the same time.
+        is_fork: Whether the head is in another repository than the base, or in a deleted one.
+        is_merge_group: Whether this is the pull request's entry in a merge queue. `sha` and
+            `branch` are then the queue's, and include the pull requests ahead of this one.
     """
 
     host: str
@@ -54,8 +67,11 @@ class PullRequest:
 class PullRequestEvent:
     """A new state of a pull request.
 
-    `before` is the previous head after a push, or "". `label` is the label that `sender` added, or
-    "".
+    Attributes:
+        before: For a push, the previous head commit, which orders events within the same second.
+            Otherwise "".
+        label: The label that was added, or "" for other events.
+        sender: The user who triggered the event.
     """
 
     pull_request: PullRequest
@@ -66,9 +82,11 @@ class PullRequestEvent:
 
 @dataclass(frozen=True, slots=True)
 class PlanComment:
-    """A comment that requests plans. The author's permission hasn't been checked yet.
+    """A comment such as `foretell plan -d web`. The author's permission hasn't been checked yet.
 
-    If `deployments` is empty, the comment requests plans for all deployments.
+    Attributes:
+        deployments: The values of the `-d` options. Empty means all deployments.
+        has_valid_options: False if the text after `foretell plan` couldn't be parsed.
     """
 
     host: str
@@ -98,7 +116,11 @@ class CheckRerequested:
 
 @dataclass(frozen=True, slots=True)
 class MergeGroupEvent:
-    """A merge queue has created a group, or has destroyed it if `group.is_open` is false."""
+    """A merge queue has created a group, or has destroyed it if `group.is_open` is false.
+
+    Attributes:
+        parent_sha: The commit that the group was built on.
+    """
 
     group: PullRequest
     parent_sha: str

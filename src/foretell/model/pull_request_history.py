@@ -1,4 +1,9 @@
-"""The commits, comments and reviews of a pull request."""
+"""The commits, comments and reviews of a pull request, independent of the git host.
+
+`forges/github/history.py` and `forges/gitlab/history.py` read them from the host's API.
+`approvals/` uses them to determine who has approved a Terraform apply or overridden a denial. They
+aren't stored in the database. Each `author` is a user name on the host.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -7,7 +12,12 @@ from enum import StrEnum
 
 @dataclass(frozen=True, slots=True)
 class MergedPullRequest:
-    """A merged pull request. `commit` is its last commit on the target branch."""
+    """A merged pull request.
+
+    Attributes:
+        head: The last commit of its own branch.
+        commit: Its last commit on the target branch, such as the merge or squash commit.
+    """
 
     number: int
     author: str
@@ -19,7 +29,7 @@ class MergedPullRequest:
 class PullRequestCommit:
     """A commit of a pull request.
 
-    `author` and `committer` are the accounts that the forge links to the commit's email addresses,
+    `author` and `committer` are the accounts that the host links to the commit's email addresses,
     or None if it finds none.
     """
 
@@ -32,7 +42,7 @@ class PullRequestCommit:
 
 @dataclass(frozen=True, slots=True)
 class PullRequestComment:
-    """A comment of Foretell's account. `created_at` is the forge's time."""
+    """A comment that Foretell's account has posted. `created_at` is by the host's clock."""
 
     id: int
     author: str
@@ -42,7 +52,7 @@ class PullRequestComment:
 
 
 class Vote(StrEnum):
-    """The reactions that decide about posted plans, or about an override."""
+    """The emoji with which people approve or decline a plan or an override in a comment."""
 
     APPROVE = "🚀"
     SKIP = "👎"
@@ -59,7 +69,7 @@ class CommentReaction:
 
 
 class ReviewState(StrEnum):
-    """What a review says about a pull request."""
+    """The decision of a reviewer."""
 
     APPROVED = "approved"
     CHANGES_REQUESTED = "changes-requested"
