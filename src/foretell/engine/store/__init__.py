@@ -1,5 +1,7 @@
-"""What the engine needs from a database. `foretell.server.store` implements it.
+"""The engine's interface to its database. `foretell.server.store` implements it with PostgreSQL.
 
-This package has only interfaces and values, so that the steps of a plan don't depend on PostgreSQL.
-Start reading at `interface.py`. `rows.py` has the values that it exchanges.
+Start reading at `interface.py`. `Store.begin` opens a transaction, `Tx`, which combines the
+protocols of the other modules, one module per subject. `rows.py` has the values that they share.
+
+`pull_requests.py` and `reports.py` also have the interfaces to GitHub: `Forge` and `Reporter`.
 """

@@ -1,4 +1,10 @@
-"""Storage for the web pages: browser sessions, reviewed change groups and lists of plans."""
+"""The storage interface for the web pages: browser sessions, review marks and lists of plans.
+
+A *change group* is a diff that several clusters or stacks share. Each person can mark it as
+reviewed. The mark is stored by the group's digest, independently of any plan.
+
+The lists of plans include an expired plan for 30 more days, without its results.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,10 +19,11 @@ from foretell.report.sections.headline.model import Headline
 
 @dataclass(frozen=True, slots=True)
 class BrowserSession:
-    """The session of a browser. `owner` is the id of an API token, or a person.
+    """A browser session or, if `is_code`, a one-time sign-in code that is exchanged for one.
 
-    `digest` is the SHA-256 of the session cookie. If `is_code` is true, this is instead a one-time
-    sign-in code that can be exchanged for a session, and `digest` is the SHA-256 of the code.
+    Attributes:
+        digest: The SHA-256 of the session cookie or of the code.
+        owner: The id of the API token that was used to sign in, or the person who signed in.
     """
 
     digest: str
@@ -41,7 +48,7 @@ class PageTx(Protocol):
         """Save a session, and delete the expired ones."""
 
     async def delete_session(self, digest: str, *, is_code: bool) -> BrowserSession | None:
-        """Delete and return a browser session or, if `is_code`, a one-time sign-in code."""
+        """Delete and return a session or sign-in code. The caller must check `expires_at`."""
 
     async def list_reviewed_groups(
         self, deployment_id: DeploymentId, person: str
@@ -59,12 +66,12 @@ class PageTx(Protocol):
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()
     ) -> Sequence[Plan]:
-        """Return a page of plans, newest first. `before` is the last id of the previous page.
+        """Return a page of plans, newest first.
 
-        Each of the `words` must be in a plan's first line, tag, commit or `OWNER/NAME#NUMBER`.
-
-        An expired plan stays in this list and in the other lists of plans for 30 more days, but
-        keeps only its tag and commit.
+        Args:
+            before: The last id of the previous page, or "" for the first page.
+            words: Case-insensitive search terms. Each must occur in the plan's headline, tag,
+                commit or `OWNER/REPO#NUMBER`.
         """
 
     async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
@@ -76,7 +83,7 @@ class PageTx(Protocol):
         """Return the pull request's newest plan for each deployment and set of selectors."""
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
-        """Return the newest plan that supersedes `plan`."""
+        """Return the newest later plan for the same deployment, pull request and selectors."""
 
     async def get_idempotency_key(self, plan_id: PlanId) -> str:
         """Return the key that a plan was requested with, or ""."""
@@ -85,4 +92,4 @@ class PageTx(Protocol):
         """Return the summary of each plan. Omits plans that aren't completed."""
 
     async def get_headlines(self, plan_ids: Sequence[PlanId]) -> Mapping[PlanId, Headline]:
-        """Return the first line of each plan that has stored one."""
+        """Return the one-line summary of each plan. Omits plans that have none."""

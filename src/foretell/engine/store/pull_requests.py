@@ -1,4 +1,10 @@
-"""Pull requests: the interface to their forge, and their stored state."""
+"""The interfaces for reading pull requests from GitHub (`Forge`), and for storing their state.
+
+Webhook events can arrive twice or out of order. Each is saved as a `Delivery`. A worker then locks
+the pull request, applies its pending deliveries to the `PullRequestState`, and requests plans.
+
+A `pr_key` is `HOST/OWNER/REPO#NUMBER`. A `pr_or_commit` is that, or `HOST/OWNER/REPO@SHA`.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -38,7 +44,7 @@ class Forge(Protocol):
     async def list_files_since(
         self, owner: str, repo: str, base: str, head: str
     ) -> frozenset[str] | None:
-        """Return the paths that `head` changes since its merge base with `base`, or None."""
+        """Return the paths changed in `head` since its merge base with `base`. None if unknown."""
 
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str
@@ -63,9 +69,9 @@ class Forge(Protocol):
 class Delivery:
     """One received webhook event.
 
-    GitHub signs the body but not the `id`, so an event could be replayed with a new id. `digest`, a
-    hash of the body, detects that. `pr_or_commit` identifies what the event is about:
-    `HOST/OWNER/REPO#NUMBER` or `HOST/OWNER/REPO@SHA`.
+    Attributes:
+        digest: A hash of the body. GitHub signs the body but not the `id`, so only this detects an
+            event that is replayed with a new id.
     """
 
     id: str
@@ -77,12 +83,15 @@ class Delivery:
 
 @dataclass(frozen=True, slots=True)
 class PullRequestState:
-    """The latest state of a pull request.
+    """The latest state of a pull request. A SHA is "" if there is no such commit.
 
-    `before` is the previous head, if an event contained it. `planned_sha` is the head that was
-    planned automatically, for `planned_deployments`. `requested_sha` is the head for which a person
-    with write access requested a plan, see `Forks.ON_REQUEST`. `notice` is the check of a head that
-    has no plan. `workspace_id` is None if the repository belongs to no workspace.
+    Attributes:
+        before: The head before the last push. It orders events that have the same timestamp.
+        planned_sha: The head that was planned automatically, for `planned_deployments`.
+        requested_sha: The head for which a person with write access requested a plan. With
+            `Forks.ON_REQUEST`, a fork is planned only at this commit.
+        notice: The check to show if the head has no plan.
+        workspace_id: None if the repository belongs to no workspace.
     """
 
     pull_request: PullRequest
@@ -106,7 +115,7 @@ class PullRequestTx(Protocol):
         """Save a webhook event. Returns False if its id or its digest is already stored."""
 
     async def lock_pr_or_commit(self, pr_or_commit: str) -> bool:
-        """Lock a pull request or commit for this transaction. Returns False if already locked."""
+        """Take a lock for this transaction. Returns False at once if another one holds it."""
 
     async def list_pending_deliveries(self, pr_or_commit: str) -> Sequence[Delivery]:
         """Return the unhandled webhook events of a pull request or commit, oldest first."""
@@ -126,7 +135,7 @@ class PullRequestTx(Protocol):
     async def list_open_pull_requests(
         self, workspace_ids: Sequence[WorkspaceId]
     ) -> Sequence[PullRequestState]:
-        """Return the open pull requests of the workspaces, the most recently active first."""
+        """Return the open pull requests, most recently saved first. Omits merge queue groups."""
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         """Return the ids of the inventory items whose JSON contains `word`, by workspace.
@@ -137,19 +146,22 @@ class PullRequestTx(Protocol):
     async def list_plans_of_pull_request(
         self, owner: str, repo: str, number: int, *, key_prefix: str = ""
     ) -> Sequence[Plan]:
-        """Return and lock the plans that aren't superseded, oldest first.
+        """Lock and return the pull request's plans in all workspaces, oldest first.
 
-        `key_prefix` selects plans by the beginning of their idempotency key.
+        Omits failed plans, and those that a newer plan has superseded. `key_prefix` selects plans
+        by the beginning of their idempotency key.
         """
 
     async def list_webhook_plans(self, plan: Plan) -> Sequence[Plan]:
-        """Return the webhook's plans for the pull request and head of `plan`, newest first.
+        """Return the webhook's plans with the workspace, pull request and head of `plan`.
 
-        Returns only the newest plan of each deployment, and none that is superseded.
+        Returns the newest plan of each deployment, newest first, even if it has failed. Omits
+        plans that `mark_superseded` has marked.
         """
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:
-        """Return the newest plan of a commit for each deployment and set of selectors.
+        """Return a commit's newest plan for each deployment, pull request and set of selectors.
 
-        Superseded plans aren't included.
+        Includes failed plans, and plans that only have a check on this commit, such as that of its
+        merge commit. Omits plans that `mark_superseded` has marked.
         """

@@ -1,6 +1,9 @@
-"""Reporters, and the stored state of comments and checks.
+"""The interfaces for publishing plans as comments and checks, and for tracking those.
 
-This state is stored separately from the plans, because a comment is kept longer than its plans.
+All plans of a pull request update the same comment, and workers can finish them in any order. So a
+worker takes a *lease*, a lock that expires, before it writes. The store also records the newest
+plan as the *owner* of each comment and check, so that a slow plan of an earlier push can't
+overwrite them. These records outlive the plans, as the comment does.
 """
 
 from collections.abc import Sequence
@@ -31,7 +34,7 @@ class CheckNotice:
 
 @dataclass(frozen=True, slots=True)
 class PostedNotice:
-    """A notice for one head. It owns the check as a plan would, until a newer plan does."""
+    """A notice for one commit. Its `id` and `created_at` let it own a check as a plan does."""
 
     id: str
     created_at: datetime
@@ -47,7 +50,7 @@ class Reporter(Protocol):
         """Show a plan that was requested for one deployment."""
 
     async def report_head(self, plan: Plan) -> None:
-        """Show all plans that the webhook started for the head of `plan`, the newest of them."""
+        """Show all webhook plans of a commit in one report. `plan` is the newest of them."""
 
     async def report_notice(self, posted: PostedNotice) -> None:
         """Write the check of a head that has no plan."""
@@ -57,9 +60,11 @@ class Reporter(Protocol):
 class ReportLocation:
     """The pull request or commit on which a deployment's plans are reported.
 
-    `owner` and `repo` are case-insensitive. `commit` is the commit that was planned. All commits of
-    a pull request share one location. Without a pull request, each commit has its own. The
-    webhook's plans share one location, which has their workspace's id as `deployment_id`.
+    Attributes:
+        deployment_id: The result of `get_location_id`, which can also be a workspace's id.
+        owner: The repository's owner. Like `repo`, it's case-insensitive.
+        commit: The planned commit. All commits of a pull request share one comment and lease.
+            Without a `pr_number`, each commit has its own lease.
     """
 
     deployment_id: DeploymentId
@@ -70,19 +75,24 @@ class ReportLocation:
 
 
 def get_location_id(plan: Plan) -> DeploymentId:
-    """Return the `deployment_id` of the plan's `ReportLocation`."""
+    """Return the `deployment_id` of the plan's `ReportLocation`.
+
+    The plans that the webhook starts share one comment for all deployments, so they use the
+    workspace's id instead.
+    """
     is_shared = plan.request.webhook.pull_request_key
     return DeploymentId(plan.workspace_id) if is_shared else plan.deployment_id
 
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """What a reporter learns about a `ReportLocation` when it acquires the right to write there.
+    """The state of a `ReportLocation` at the time that a worker acquired its lease.
 
-    `is_newest` is False if a newer plan owns the comment. `comment_digest` is the digest of the
-    comment's last text, "" if there was none. A digest without a `comment_id` means that a reporter
-    tried to create the comment, but got no id back, so the comment may or may not exist.
-    `has_duplicate_name` says whether the workspace has another deployment with the same name.
+    Attributes:
+        is_newest: False if a newer plan owns the comment.
+        comment_digest: The digest of the comment's last text, or "". If it's set without a
+            `comment_id`, an attempt to create the comment returned no id, so the comment may exist.
+        has_duplicate_name: Whether the workspace has another deployment with the same name.
     """
 
     is_newest: bool
@@ -95,8 +105,11 @@ class Lease:
 class PublishedCheck:
     """A check run or commit status.
 
-    `check_id` is None for a status, and until GitHub has created the check run. `digest` is the
-    digest of the last content, "" if there was none. `is_open` says that the check hasn't ended.
+    Attributes:
+        external_id: Foretell's id for the check.
+        check_id: GitHub's id. None for a commit status, and until the check run is created.
+        digest: The digest of the last published content, or "".
+        is_open: Whether the check has yet to finish.
     """
 
     external_id: str
@@ -108,31 +121,28 @@ class PublishedCheck:
 
 
 class ReportTx(Protocol):
-    """Database operations on published comments and checks, within one transaction.
-
-    A reporter needs an expiring lease to write to a location. Only the newest plan may write the
-    comment.
-    """
+    """Database operations on published comments and checks. The `save_*` methods check no lease."""
 
     async def acquire_lease(
         self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
     ) -> Lease | None:
-        """Lock `location` to report `plan` there. Returns None if another worker has the lease."""
+        """Lock `location` for `ttl`. Returns None if another writer has the lease.
+
+        Even then, a newer `plan` becomes the owner, which makes the other writer's `renew_lease`
+        return False. Also deletes all records of comments and checks that were unused for 90 days.
+        """
 
     async def get_reported_commit(self, plan: Plan) -> str:
         """Return the pull request's head commit at the time that the plan was first reported.
 
-        Returns "" if the plan hasn't been reported yet, or if a newer plan has been reported since.
+        A retry gets the commit of the plan that it repeats. Returns "" if the plan has no pull
+        request, hasn't been reported, or no longer owns its deployment's comment.
         """
 
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
-        """Extend the lease.
-
-        Returns False if another worker holds the lease, or if a newer plan is being reported or has
-        been reported at this location.
-        """
+        """Extend the lease. Returns False if another writer has it, or the plan is outdated."""
 
     async def release_lease(self, location: ReportLocation, writer_id: str) -> None: ...
 
@@ -145,18 +155,24 @@ class ReportTx(Protocol):
     ) -> PublishedCheck | None:
         """Make `plan` the owner of a check, and return the check. None if a newer plan owns it."""
 
-    async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None: ...
+    async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
+        """Update a check that `claim_check` has returned."""
 
     async def list_outdated_checks(
         self, location: ReportLocation, plan: Plan, *, is_plan_outdated: bool
     ) -> Sequence[PublishedCheck]:
-        """Return the unfinished checks of older plans for other commits, sorted by name.
+        """Return the unfinished checks that no plan will complete, sorted by name.
 
-        If `is_plan_outdated` is true, return the unfinished checks of `plan` itself instead. For a
-        plan of the webhook, that's the check of its head.
+        Args:
+            is_plan_outdated: If False, return the checks of older plans on the pull request's other
+                commits. If True, return those of `plan` itself, which for a webhook plan include
+                the shared check on `location.commit`.
         """
 
     async def list_removed_target_checks(
         self, location: ReportLocation, plan: Plan
     ) -> Sequence[PublishedCheck]:
-        """Return the commit's checks that older plans wrote but `plan` didn't, sorted by name."""
+        """Return the commit's published checks that older plans still own, sorted by name.
+
+        Once `plan` has claimed its own checks, these belong to targets that it no longer has.
+        """

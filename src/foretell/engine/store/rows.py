@@ -1,4 +1,11 @@
-"""Values that the engine and the store exchange."""
+"""Values that the engine and the store exchange.
+
+A *target* is a resource in an environment, such as the cluster `eu-1` in `prod`. An *invocation* is
+one agent, such as Helm, planning one target. The *inventory* lists resources, environments, agents
+and deployments.
+
+Some classes are stored as JSON. Before you rename a field, see `server/store/stored_names.py`.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,11 +27,7 @@ from foretell.model.context import (
 )
 from foretell.model.diagnostic import Assumption
 from foretell.model.finding import Amendment
-from foretell.model.inventory import (
-    Deployment,
-    Inventory,
-    RepositorySettings,
-)
+from foretell.model.inventory import Deployment, Inventory, RepositorySettings
 from foretell.model.invocation import Status
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
@@ -45,124 +48,30 @@ from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id
 from foretell.system.reads import Changes
 
-
-class Step(StrEnum):
-    """The engine's steps that run from the queue. Each value is the name of the step's module."""
-
-    FAN_OUT = "fan_out"
-    INVOKE = "invoke"
-    SETTLE = "settle"
-    CONCLUDE = "conclude"
-    REPORT = "report"
-    PULL_REQUEST = "pull_request"
-
-
-@dataclass(frozen=True, slots=True)
-class Job:
-    """One entry of the queue: a step and the id that it works on, without a payload.
-
-    `after` is the delay before the job runs. For each step and id, the queue holds at most one
-    waiting job, though another may be running. If a waiting job is enqueued again, the earlier
-    start time applies. Jobs that are enqueued together with the same `group` go to one worker.
-    Until `slack` has passed after its start time, a job lets those with less slack go first.
-    """
-
-    step: Step
-    id: str
-    after: timedelta = timedelta(0)
-    group: str = ""
-    slack: timedelta = timedelta(0)
-
-
-@dataclass(frozen=True, slots=True)
-class QueueState:
-    """The number of jobs that run or could run, and for how long the oldest one has waited."""
-
-    length: int
-    longest_wait: timedelta
-
-
-@dataclass(frozen=True, slots=True)
-class RecordedVersion:
-    """The version that a client has reported as deployed on a target."""
-
-    environment_id: EnvironmentId
-    resource_id: ResourceId
-    tag: str
-    recorded_at: datetime
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ObservedTarget:
-    """A target as a plan saw it.
-
-    Attributes:
-        deployment: The slug of its deployment in a repository's own inventory.
-        version: The revision that it runs, if its agent reads that.
-    """
-
-    environment_id: EnvironmentId
-    environment_name: str
-    resource_id: ResourceId
-    resource_name: str
-    resource_identifier: str
-    observed_at: datetime
-    deployment: str | None = None
-    version: str | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Workspace:
-    """A tenant. Its data isn't visible from other workspaces."""
-
-    id: WorkspaceId
-    slug: str
-    name: str
-
-
-@dataclass(frozen=True, slots=True)
-class UserIdentity:
-    """A person who signed in at the identity provider.
-
-    `id` is a UUID that stays the same if the name changes. `groups` are those that have a role.
-    """
-
-    id: str
-    name: str
-    groups: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class RequestContext:
-    """An HTTP request's token, and the workspace, deployment and plan that its URL names.
-
-    A field is None if there is no such item. A person's session has an `identity` in place of a
-    token, which is valid until `identity_expires_at`.
-    """
-
-    token: "Token | None"
-    workspace: Workspace | None
-    deployment_slug: str | None
-    plan: Plan | None
-    identity: UserIdentity | None = None
-    identity_expires_at: datetime | None = None
+# Plans
 
 
 @dataclass(frozen=True, slots=True)
 class PlanInputs:
-    """The inventory that a plan is built from.
+    """Everything besides the request that is needed to build one deployment's targets.
 
-    If the plan compares two revisions, `base` is the older inventory. Otherwise the current side
-    comes from `deployed`, by environment and resource id. On a server, the inventories may come
-    from a repository, and then can't be trusted. `owner` is the workspace's deployment for it.
+    A plan compares either two revisions of a repository (`base` is set), or the requested version
+    with the deployed one (`deployed`).
 
-    `changes` are the files that differ between the sources. The other fields are for a pull request
-    (ADR 30). `base_configs` describe the same deployment as the target branch configures it. Their
-    targets are planned too, if they differ. With `authority`, a config can use only the secrets,
-    URLs and tools that one of these inventories uses.
-
-    `assumptions` and `amendments` go into the context of a target. The key of an assumption is the
-    identifier of a resource, and that of amendments is a `Target.key`.
+    Attributes:
+        inventory: The proposed inventory, that of the head revision.
+        checkout: The repository at the head revision.
+        base: The inventory of the base revision, whose files are in `base_checkout`.
+        owner: On a server, the workspace's deployment that stands for a whole repository. If set,
+            the inventories come from that repository, and are untrusted.
+        changes: The files that differ between the two revisions.
+        base_configs: The same deployment as a pull request's target branch configures it. Targets
+            that differ are planned both ways: see `targets/base_config.py`.
+        authority: The trusted inventories whose secrets, URLs and tools a pull request may use: see
+            `targets/authority.py`. None skips the check, whereas an empty tuple grants nothing.
+        assumptions: The guess under which a resource is rendered, such as a chart's default values,
+            by resource identifier.
+        amendments: Corrections of findings from the target branch's history, by `Target.key`.
     """
 
     deployment: Deployment
@@ -179,13 +88,22 @@ class PlanInputs:
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
 
+    def find_base_deployment(self) -> Deployment | None:
+        """Return the base's definition of the deployment. None if it's new, or there is no base."""
+        deployments = self.base.deployments if self.base else ()
+        return next((old for old in deployments if old.slug == self.deployment.slug), None)
+
 
 @dataclass(frozen=True, slots=True)
 class PlannedInvocation:
-    """An invocation to save. Without a `context`, it's settled and `status` is final.
+    """An invocation before any agent has run.
 
-    If it's skipped although its target may change, `skipped_as` has the target's identities, and
-    `verdicts` are those of the rules that therefore can't evaluate it.
+    Attributes:
+        context: The agent's input. None if the agent won't be called, in which case `status`,
+            `reason` and `message` are final.
+        skipped_as: Set if the invocation is skipped although the change may affect its target: the
+            target's names and metadata in both revisions, which select the policies.
+        verdicts: The verdicts of those policies' mandatory rules on the missing plan.
     """
 
     id: InvocationId
@@ -201,10 +119,12 @@ class PlannedInvocation:
 
 @dataclass(frozen=True, slots=True)
 class PlannedTarget:
-    """A target to save, with its invocations.
+    """A target with its invocations, before any agent has run.
 
-    `change` is "new" or "removed" if only one of two compared inventories has the target, else "".
-    `deployment` and `is_base_config` are those of `TargetState`.
+    Attributes:
+        change: "new" or "removed" if only one of two compared inventories has the target, else "".
+        deployment: The deployment's slug in the plan of a whole repository, else "".
+        is_base_config: Whether this is a target's second plan, with the target branch's config.
     """
 
     id: TargetId
@@ -214,27 +134,20 @@ class PlannedTarget:
     deployment: str = ""
     is_base_config: bool = False
 
-
-@dataclass(frozen=True, slots=True)
-class RepositoryRecord:
-    """What the plan of a whole repository reports besides its targets.
-
-    `revisions` are the base and the head, and `deployments` maps slugs to names. The other fields
-    are those of `CommitReport`. The step `conclude` adds them.
-    """
-
-    settings: RepositorySettings
-    revisions: Revisions
-    deployments: Mapping[str, str]
-    ambiguities: tuple[str, ...] = ()
-    inventory_changes: tuple[str, ...] = ()
-    files: tuple[ChangedFile, ...] = ()
-    suggestions: InventorySuggestions | None = None
+    def list_contexts(self) -> list[DispatchContext]:
+        """Return the input of each invocation that calls an agent."""
+        return [invocation.context for invocation in self.invocations if invocation.context]
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedApplication:
-    """A finished application to save as a target. `cluster` is that of `TargetState`."""
+    """The results of an Argo CD Application or Flux Kustomization within a cluster.
+
+    It becomes a target of its own, with the cluster's target as its parent.
+
+    Attributes:
+        cluster: The cluster's resource identifier, or "" if the inventory lists the application.
+    """
 
     resource: ApplicationResource
     done: Done
@@ -247,11 +160,129 @@ class PlannedApplication:
 
 
 @dataclass(frozen=True, slots=True)
-class OverrideRecord:
-    """An override in the audit log, which is kept longer than the plan and never changed.
+class FinalStatus:
+    """How an invocation ended. `reason` is a code such as "rejected", and `message` is text."""
 
-    `token_id` is the id of the token or person. `subject` describes the deployment, the version
-    and the denials, so that the entry can still be understood after the plan has expired.
+    status: Status
+    reason: str = ""
+    message: str = ""
+
+    @classmethod
+    def from_outcome(cls, done: Done) -> "FinalStatus":
+        """Return the final status for an agent's outcome: errored if `done.failure` is set."""
+        if done.failure:
+            message = "; ".join((done.failure, *done.message.splitlines()))
+            return cls(Status.ERRORED, AgentRejected.reason, message)
+        return cls(Status.COMPLETED, "", done.message)
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryRecord:
+    """The report data of a whole repository's plan, other than its targets.
+
+    Attributes:
+        deployments: The name of each deployment, by slug.
+        ambiguities: Messages about uncertain guesses of auto-detection.
+        inventory_changes: Descriptions of the pull request's edits to the inventory.
+        files: The changed files, and whether a target covers them.
+        suggestions: Inventory settings to propose to the user.
+    """
+
+    settings: RepositorySettings
+    revisions: Revisions
+    deployments: Mapping[str, str]
+    ambiguities: tuple[str, ...] = ()
+    inventory_changes: tuple[str, ...] = ()
+    files: tuple[ChangedFile, ...] = ()
+    suggestions: InventorySuggestions | None = None
+
+
+# The job queue
+
+
+class Step(StrEnum):
+    """The engine's steps that run from the queue. Each value is the name of the step's module."""
+
+    FAN_OUT = "fan_out"
+    INVOKE = "invoke"
+    SETTLE = "settle"
+    CONCLUDE = "conclude"
+    REPORT = "report"
+    PULL_REQUEST = "pull_request"
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One entry of the queue: a step, and the id of its plan, invocation or pull request.
+
+    For each step and id, the queue holds at most one waiting job, though another may be running.
+    If a waiting job is enqueued again, the earlier start time applies.
+
+    Attributes:
+        after: The delay before the job may start.
+        group: Jobs that are enqueued together with the same non-empty group go to one worker.
+        slack: How long after its start time the job lets newer jobs go first, so that a large plan
+            doesn't hold up small ones (ADR 52).
+    """
+
+    step: Step
+    id: str
+    after: timedelta = timedelta(0)
+    group: str = ""
+    slack: timedelta = timedelta(0)
+
+
+@dataclass(frozen=True, slots=True)
+class QueueState:
+    """The number of running or ready jobs, counting a group once, and the longest current wait."""
+
+    length: int
+    longest_wait: timedelta
+
+
+# Deployed versions
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedVersion:
+    """The version that a client has reported as deployed on a target."""
+
+    environment_id: EnvironmentId
+    resource_id: ResourceId
+    tag: str
+    recorded_at: datetime
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObservedTarget:
+    """A target that an earlier plan found.
+
+    Attributes:
+        deployment: The deployment's slug, if it comes from a repository's own inventory.
+        version: The deployed revision, if the agent reports one.
+    """
+
+    environment_id: EnvironmentId
+    environment_name: str
+    resource_id: ResourceId
+    resource_name: str
+    resource_identifier: str
+    observed_at: datetime
+    deployment: str | None = None
+    version: str | None = None
+
+
+# Overrides
+
+
+@dataclass(frozen=True, slots=True)
+class OverrideRecord:
+    """The audit log's entry for a decision to accept a change that a policy rule denied.
+
+    Attributes:
+        token_id: The id of the API token or of the signed-in person.
+        subject: A description of the deployment, the version and the denials, because the entry
+            outlives the plan.
     """
 
     id: str
@@ -265,10 +296,12 @@ class OverrideRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OverriddenDenial:
-    """A denial that an override covers in one plan. See `plans/inherited_overrides.py`.
+    """A denial that an override covers. A later plan inherits the override if the digests match.
 
     Attributes:
         head: The commit of the pull request that the plan was for.
+        denial_digest: Covers the diffs, the rule and the messages that the person saw.
+        content_digest: Covers the changed files and unmasked results, which a diff can hide.
     """
 
     override_id: str
@@ -279,21 +312,16 @@ class OverriddenDenial:
     content_digest: str
 
 
+# Authentication
+
+
 @dataclass(frozen=True, slots=True)
-class FinalStatus:
-    """The final status of an invocation."""
+class Workspace:
+    """A tenant. Its data isn't visible from other workspaces."""
 
-    status: Status
-    reason: str = ""
-    message: str = ""
-
-    @classmethod
-    def from_outcome(cls, done: Done) -> "FinalStatus":
-        """Return the final status for an agent's outcome: errored if `done.failure` is set."""
-        if done.failure:
-            message = "; ".join((done.failure, *done.message.splitlines()))
-            return cls(Status.ERRORED, AgentRejected.reason, message)
-        return cls(Status.COMPLETED, "", done.message)
+    id: WorkspaceId
+    slug: str
+    name: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -312,3 +340,33 @@ class Token:
     created_at: datetime
     expires_at: datetime | None = None
     revoked_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class UserIdentity:
+    """A person who signed in at the identity provider.
+
+    Attributes:
+        id: A UUID that stays the same if the name changes.
+        groups: Only those of the person's groups that have a role in Foretell.
+    """
+
+    id: str
+    name: str
+    groups: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RequestContext:
+    """An HTTP request's token, and the workspace, deployment and plan that its URL names.
+
+    A field is None if there is no such item. A person's session has an `identity` in place of a
+    token, which is valid until `identity_expires_at`.
+    """
+
+    token: Token | None
+    workspace: Workspace | None
+    deployment_slug: str | None
+    plan: Plan | None
+    identity: UserIdentity | None = None
+    identity_expires_at: datetime | None = None

@@ -1,0 +1,83 @@
+"""The storage interface for inventories.
+
+Each workspace (tenant) has one *inventory*, whose *items* are deployments, environments, resources,
+job agents and policies. A deployment's *target* is a resource in an environment.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Protocol
+
+from foretell.engine.store.rows import ObservedTarget, RecordedVersion, Workspace
+from foretell.model.context import Deployed
+from foretell.model.inventory import (
+    AgentSpec,
+    Deployment,
+    Inventory,
+    InventoryItem,
+    InventoryKind,
+    Policy,
+)
+from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+
+
+class InventoryTx(Protocol):
+    """Database operations on workspaces, their inventories and deployed versions."""
+
+    async def list_workspaces(self) -> Sequence[Workspace]:
+        """Return all workspaces, sorted by slug."""
+
+    async def find_workspace(self, ref: str) -> Workspace | None:
+        """Return the workspace whose id or slug is `ref`."""
+
+    async def put_workspace(self, workspace: Workspace) -> None:
+        """Insert or update a workspace. Raises Conflict if another workspace has its slug."""
+
+    async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
+        """Return the whole inventory, with each list sorted by slug, identifier or name."""
+
+    async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None:
+        """Return the deployment whose id or slug is `ref`."""
+
+    async def list_agent_specs(self) -> Sequence[AgentSpec]:
+        """Return the job agents of all workspaces."""
+
+    async def list_policies(self, workspace_id: WorkspaceId) -> Sequence[Policy]: ...
+
+    async def put_items(self, workspace_id: WorkspaceId, items: Iterable[InventoryItem]) -> None:
+        """Insert the items, or replace those with the same id.
+
+        Raises Conflict if an item's name is taken in this workspace, or its id in another one.
+        """
+
+    async def delete_items(
+        self, workspace_id: WorkspaceId, kind: InventoryKind, ids: Sequence[str]
+    ) -> None: ...
+
+    async def list_recorded_versions(
+        self, deployment_id: DeploymentId
+    ) -> Sequence[RecordedVersion]:
+        """Return the tag that `record_deployed` has saved for each target."""
+
+    async def list_observed_targets(
+        self, deployment_id: DeploymentId, *, lock: bool = False
+    ) -> Sequence[ObservedTarget]:
+        """Return the targets that earlier plans found. Set `lock` if you will save a new list."""
+
+    async def save_observed_targets(
+        self, deployment_id: DeploymentId, targets: Sequence[ObservedTarget]
+    ) -> None:
+        """Replace all observed targets of the deployment."""
+
+    async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
+        """Count the recorded versions by deployment, environment or resource id. Omits zeros."""
+
+    async def record_deployed(
+        self,
+        deployment_id: DeploymentId,
+        environment_id: EnvironmentId,
+        resource_id: ResourceId,
+        deployed: Deployed,
+        at: datetime,
+    ) -> None:
+        """Save a target's deployed version, unless the saved one is newer than `at`."""

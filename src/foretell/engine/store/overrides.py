@@ -1,0 +1,45 @@
+"""The storage interface for overrides: decisions to accept a change that a policy rule denied.
+
+The plan of a later push *inherits* an override if the denied change is still the same. To detect
+that, each covered denial is stored with digests. See `engine/plans/inherited_overrides.py`.
+"""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from foretell.engine.store.rows import OverriddenDenial, OverrideRecord
+from foretell.model.override import PlanOverride
+from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+
+
+class OverrideTx(Protocol):
+    """Database operations on overrides. They form an audit log, so they are never changed."""
+
+    async def insert_override(self, record: OverrideRecord) -> None: ...
+
+    async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
+        """Return the overrides of a plan, including inherited ones, oldest first.
+
+        `get_first_round` and `get_report` already include the overrides in what they return.
+        """
+
+    async def insert_overridden_denials(
+        self, plan: Plan, denials: Sequence[OverriddenDenial]
+    ) -> None:
+        """Record that overrides cover these denials of the plan, until its current expiry time."""
+
+    async def list_overridden_denials(
+        self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
+    ) -> Sequence[OverriddenDenial]:
+        """Return the pull requests' overridden denials, except those of revoked tokens."""
+
+    async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
+        """Replace a plan's JSON report, and increment its override count.
+
+        Changes nothing and returns False unless the plan is completed.
+        """
+
+    async def list_override_log(
+        self, workspace_id: WorkspaceId, before: str, limit: int
+    ) -> Sequence[OverrideRecord]:
+        """Return a page, newest first. `before` is the last id of the previous page, or ""."""

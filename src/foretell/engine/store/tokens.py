@@ -1,0 +1,44 @@
+"""The storage interface for API tokens, which are looked up by their SHA-256 digest."""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Protocol
+
+from foretell.engine.store.rows import RequestContext, Token
+from foretell.model.plan import WorkspaceId
+
+
+class TokenTx(Protocol):
+    """Database operations on tokens. Lookups also return expired and revoked ones."""
+
+    async def insert_token(self, token: Token) -> None:
+        """Insert a token. Raises Conflict if another token has the same digest."""
+
+    async def find_token(self, digest: str) -> Token | None: ...
+
+    async def get_request_context(
+        self,
+        digest: str,
+        workspace: str,
+        deployment: str = "",
+        plan: str = "",
+        *,
+        is_session: bool = False,
+    ) -> RequestContext:
+        """Look up an HTTP request's credentials and the items in its URL, in one query.
+
+        This checks neither expiry nor permissions.
+
+        Args:
+            digest: The SHA-256 of an API token or, if `is_session`, of a session cookie. A
+                session's token is returned with the earlier of the two expiry times.
+            workspace: An id or slug.
+            deployment: An id or slug within that workspace, or "" if the URL has none.
+            plan: The id of a plan of that deployment, or "". The plan may have expired.
+        """
+
+    async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
+        """Return the workspace's tokens, newest first. If `workspace_id` is None, all tokens."""
+
+    async def revoke_token(self, token_id: str, at: datetime) -> bool:
+        """Revoke a token. Returns False if it doesn't exist or is already revoked."""
