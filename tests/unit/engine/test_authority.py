@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.targets.authority import ANY_VERSION, AgentKeys, Authority
+from foretell.engine.targets.authority import AgentKeys, Authority
+from foretell.engine.targets.template_inputs import ANY_VERSION
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import make_matcher

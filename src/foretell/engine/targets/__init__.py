@@ -1,11 +1,17 @@
-"""Build the targets of a plan, and the input of each agent call.
+"""Build a plan's targets, such as the cluster `eu` in `prod`, and the input of each agent call.
 
-Start reading at `builder.py`, the entry point. It applies the restrictions in the other modules:
+Start reading at `builder.py`. `steps/fan_out.py` runs these stages:
 
-    agent_checks.py    collects the checks that depend on the installed agents
-    request_config.py  limits the agent settings that a request can override
+    agent_checks.py    collects the properties of the installed agents
+    builder.py         selects the targets from the base's and the head's inventory (`revisions.py`)
+    invocations.py     builds each agent's input for the builder
+    render_groups.py   groups the calls that one worker should run together
+
+These modules are security boundaries:
+
+    request_config.py  limits the agent settings that an API request can override
     authority.py       limits a pull request to the target branch's secrets, URLs and tools
     base_config.py     keeps a pull request from hiding a change by editing the config
-
-`render_groups.py` then finds the calls that one worker should run together.
+    identities.py      keeps a pull request from escaping a policy by editing names or metadata
+    template_inputs.py compares configs for `authority.py` and `base_config.py`
 """

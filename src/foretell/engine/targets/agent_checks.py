@@ -1,4 +1,8 @@
-"""Look up what the installed agents mean for a plan, before its targets are built."""
+"""Collect the properties of the installed agents that are needed to build a plan's targets.
+
+The inventory's *job agents* (`AgentSpec`) each configure an installed `Agent`, such as Helm.
+Targets are built in a sandbox that has no `Agent` objects, so it receives this plain data instead.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -16,11 +20,19 @@ from foretell.model.plan import Plan, PlanRequest
 
 @dataclass(frozen=True, slots=True)
 class AgentCheck:
-    """What the installed agent means for a plan. The sandbox that builds targets has no agents."""
+    """Whether and how one job agent may run in a plan.
+
+    Attributes:
+        disabled_reason: Why its targets are skipped, or None.
+        request_error: Why the request's `jobAgentConfig` is forbidden, or None. It fails only the
+            targets that use this agent.
+        reads_live_state: Whether it queries the target if no deployed version is recorded.
+        keys: The config keys that a pull request may change.
+    """
 
     timeout: timedelta
-    disabled_reason: str
-    request_error: str
+    disabled_reason: str | None
+    request_error: str | None
     reads_live_state: bool
     keys: AgentKeys
 
@@ -30,10 +42,12 @@ AgentChecks = Mapping[tuple[str, str], AgentCheck]
 
 
 def check_agents(plan: Plan, inputs: PlanInputs, agents: Agents) -> AgentChecks:
-    """Return the check of each job agent in the plan's inventories."""
-    configs = (*inputs.base_configs, inputs)
-    inventories = filter(None, (side for item in configs for side in (item.base, item.inventory)))
-    specs = (spec for inventory in inventories for spec in inventory.agents)
+    """Check the job agents of all revisions. If several define an agent, the head's is used."""
+    specs: list[AgentSpec] = []
+    for config in (*inputs.base_configs, inputs):
+        if config.base:
+            specs += config.base.agents
+        specs += config.inventory.agents
     return {
         (spec.type, spec.name): _check_agent(spec, inputs, plan.request, agents) for spec in specs
     }
@@ -42,31 +56,49 @@ def check_agents(plan: Plan, inputs: PlanInputs, agents: Agents) -> AgentChecks:
 def _check_agent(
     spec: AgentSpec, inputs: PlanInputs, request: PlanRequest, agents: Agents
 ) -> AgentCheck:
-    deployment, agent = inputs.deployment, agents.find(spec.type)
-    timeout = deployment.plan.timeout or (agent.timeout if agent else timedelta(0))
-    request_error = ""
+    deployment = inputs.deployment
+    agent = agents.find(spec.type)
+    disabled_reason = _explain_why_disabled(deployment, agent)
+
+    if agent is None:
+        # The `invoke` step reports a missing agent too. But mandatory policy rules depend on
+        # whether the changed files affect a skipped target, which only the target builder computes.
+        if inputs.changes and not disabled_reason:
+            disabled_reason = describe_missing_agent(spec.type, agents)
+        return AgentCheck(
+            timeout=deployment.plan.timeout or timedelta(0),
+            disabled_reason=disabled_reason,
+            request_error=None,
+            reads_live_state=False,
+            keys=AgentKeys(),
+        )
+
+    request_error = None
     try:
         check_request_config(request.job_agent_config, spec, agents)
     except InvalidRequest as error:
         request_error = error.message
-    # A repository's own configs can be large, and they can't read the live state.
-    config = {} if inputs.owner else merge_config(spec.config, deployment.job_agent_config)
-    disabled_reason = _explain_why_disabled(deployment, agent)
-    if agent is None and inputs.changes:  # only now can rules learn whether the target may change
-        disabled_reason = disabled_reason or describe_missing_agent(spec.type, agents)
+
+    # On a server, a repository's own configs may not read the live state. They can be large, so
+    # don't merge them outside the sandbox.
+    is_from_repository = inputs.owner is not None
+    config = {} if is_from_repository else merge_config(spec.config, deployment.job_agent_config)
     return AgentCheck(
-        timeout,
-        disabled_reason,
-        request_error,
-        reads_live_state=agent is not None and agent.reads_live_state(config),
-        keys=AgentKeys(agent.repository_keys, agent.connection_keys, agent.opt_in, agent.code_keys)
-        if agent
-        else AgentKeys(),
+        timeout=deployment.plan.timeout or agent.timeout,
+        disabled_reason=disabled_reason,
+        request_error=request_error,
+        reads_live_state=agent.reads_live_state(config),
+        keys=AgentKeys(
+            repository_keys=agent.repository_keys,
+            connection_keys=agent.connection_keys,
+            opt_in=agent.opt_in,
+            code_keys=agent.code_keys,
+        ),
     )
 
 
-def _explain_why_disabled(deployment: Deployment, agent: Agent | None) -> str:
-    """Return why this agent doesn't plan the deployment, or ""."""
+def _explain_why_disabled(deployment: Deployment, agent: Agent | None) -> str | None:
+    """Return a message if `plan.enabled`, or its default for this agent, turns plans off."""
     if deployment.plan.enabled is False:
         return "plans are turned off for this deployment (plan.enabled: false)"
     if deployment.plan.enabled is None and agent is not None and agent.opt_in:
@@ -74,4 +106,4 @@ def _explain_why_disabled(deployment: Deployment, agent: Agent | None) -> str:
             f"plans of {agent.type} are opt-in: set plan.enabled: true for this deployment "
             "to get them"
         )
-    return ""
+    return None

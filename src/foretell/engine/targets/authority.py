@@ -1,35 +1,53 @@
 """Let a pull request's inventory use only the secrets, URLs and tools of the target branch.
 
-A config is split into *privileges*. It's allowed if the target branch has each of them too. No
-template is rendered: a privilege has the template's text and all values that it can read.
+A pull request can edit the inventory (`foretell.yaml`), and is planned with the CI job's secrets
+before anybody has reviewed it. Unchecked, it could configure an agent like this (ADR 30):
+
+    values: {a: {file: /etc/shadow}}    read a secret that no plan was meant to have
+    repoURL: https://evil.test          send credentials to the author's server
+    bin: ./x.sh                         run the author's script
+
+So each *side*, an agent's input for one cluster or stack at one revision, is reduced to a set of
+*privileges*: digests of its sensitive settings. It's allowed only if each privilege also occurs in
+some side of the target branch. A digest includes the values that the setting's templates read, or
+the author could redirect `https://{{ resource.config.host }}` by editing only the resource.
 """
 
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from typing import Any
 
+from foretell.engine.targets.template_inputs import ANY_VERSION, with_template_inputs
 from foretell.errors import InvalidRequest
-from foretell.model.context import Side, Version
+from foretell.model.context import Side
 from foretell.model.digest import digest
 from foretell.model.inventory import AgentSpec, Inventory
-from foretell.model.plan import PlanRequest
+from foretell.model.plan import JsonObject, PlanRequest
 from foretell.model.secret_reference import find_secret_references, read_secret_reference
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.wording import join_names
 
-ANY_VERSION = Version("")
-_VARIABLE = re.compile(r"(?:deployment|environment|resource|variables|release)(?>\.\w+)*+")
+_Privileges = dict[str, str]
+"""Maps the digest of each privilege to its name in error messages."""
+
 _SIMPLE_TEMPLATE = re.compile(r"(?>[^{]|\{\{ *+[.a-zA-Z0-9_]++ *+\}\})*+")
-"""Such a template has no filter or statement, so it can only copy values."""
+"""Plain text and `{{ dotted.names }}`. Without filters or statements, it can only copy values."""
 
 
 @dataclass(frozen=True, slots=True)
 class AgentKeys:
-    """The attributes of an `Agent` that say which configs are harmless."""
+    """An agent's classification of its config keys. By default, a pull request may change none.
+
+    Attributes:
+        repository_keys: Keys that only select what to render, such as Helm's `chart` and `values`.
+        connection_keys: Keys that can hold a URL or receive a secret's value, such as `chart`.
+        opt_in: Whether the agent plans only deployments with `plan.enabled: true`.
+        code_keys: Keys that give the repository's code no access that it lacks, such as Terraform's
+            `workspace`. `repository.path` is a nested key, and `vars.*` is every key of a map.
+    """
 
     repository_keys: Collection[str] = ()
     connection_keys: Collection[str] = ()
@@ -38,40 +56,54 @@ class AgentKeys:
 
 
 class Authority:
-    """The privileges of the target branch's inventories. `slug` is the deployment to check."""
+    """Checks the sides of one deployment against the target branch's `inventories`."""
 
     def __init__(
         self,
         inventories: Sequence[Inventory],
-        slug: str,
+        deployment_slug: str,
         keys_by_type: Mapping[str, AgentKeys],
         matches: SelectorMatcher,
     ) -> None:
         self._keys_by_type = keys_by_type
         self._granted: set[str] = set()
-        # An inventory can be large, and most configs are allowed by their own deployment.
-        self._unread = self._list_sides(inventories, slug, matches)
+        # An inventory can be large, so `check` reads only as many sides as it needs.
+        self._unread_grants = self._iter_grants(inventories, deployment_slug, matches)
 
     def check(self, agent: AgentSpec, side: Side) -> None:
         """Raise InvalidRequest if the side needs a privilege that the target branch lacks."""
-        needed = _list_privileges(agent, side, self._keys_by_type[agent.type])
+        needed = _list_privileges(agent.type, side, self._keys_by_type[agent.type])
         while missing := needed.keys() - self._granted:
-            other = next(self._unread, None)
-            if other is None:
-                raise make_refusal(join_names(sorted({needed[key] for key in missing})))
-            self._granted.update(_list_privileges(*other))
+            grant = next(self._unread_grants, None)
+            if grant is None:
+                names = {needed[privilege] for privilege in missing}
+                raise make_refusal(join_names(sorted(names)))
+            self._granted.update(grant)
 
-    def _list_sides(
-        self, inventories: Sequence[Inventory], slug: str, matches: SelectorMatcher
-    ) -> Iterator[tuple[AgentSpec, Side, AgentKeys]]:
-        pairs = [(item, inventory) for inventory in inventories for item in inventory.deployments]
-        for deployment, inventory in sorted(pairs, key=lambda pair: pair[0].slug != slug):
-            builder, enabled = SideBuilder(deployment, matches), deployment.plan.enabled
-            for target in select_inventory_targets(deployment, inventory, PlanRequest(""), matches):
+    def _iter_grants(
+        self, inventories: Sequence[Inventory], deployment_slug: str, matches: SelectorMatcher
+    ) -> Iterator[_Privileges]:
+        """Yield the privileges of each side that the target branch plans."""
+        deployments = [
+            (deployment, inventory)
+            for inventory in inventories
+            for deployment in inventory.deployments
+        ]
+        # Start with the deployment that is being checked, which usually grants all that it needs.
+        deployments.sort(key=lambda pair: pair[0].slug != deployment_slug)
+
+        unfiltered = PlanRequest(tag="")
+        for deployment, inventory in deployments:
+            builder = SideBuilder(deployment, matches)
+            enabled = deployment.plan.enabled
+            for target in select_inventory_targets(deployment, inventory, unfiltered, matches):
                 for agent in select_agents(deployment, target, inventory.agents, matches):
                     keys = self._keys_by_type.get(agent.type, AgentKeys())
+                    # A deployment without plans grants nothing, or a pull request could get its
+                    # secrets by copying it under a new name.
                     if enabled or (enabled is None and not keys.opt_in):
-                        yield agent, builder.build_side(target, agent, ANY_VERSION), keys
+                        side = builder.build_side(target, agent, ANY_VERSION)
+                        yield _list_privileges(agent.type, side, keys)
 
 
 def make_refusal(subject: str) -> InvalidRequest:
@@ -82,88 +114,106 @@ def make_refusal(subject: str) -> InvalidRequest:
     )
 
 
-def _list_privileges(agent: AgentSpec, side: Side, keys: AgentKeys) -> dict[str, str]:
-    """Return a digest of each privilege that a side needs, and its name for messages."""
-    values = asdict(replace(side, version=ANY_VERSION, checkout=None, clusters=()))
-    privileges = {
+def _list_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Privileges:
+    # Look for secrets outside of the config too: a template can copy one from the resource.
+    whole_input = asdict(replace(side, version=ANY_VERSION, checkout=None, clusters=()))
+    secrets = {
         digest("secret", kind, name): f"the secret {name}"
-        for _, (kind, name) in find_secret_references(values)
+        for _, (kind, name) in find_secret_references(whole_input)
     }
+
+    if keys.repository_keys:
+        return secrets | _list_render_privileges(agent_type, side, keys)
+
+    # The author controls only this repository's code. For another repository, a new `workspace`
+    # would expose a state that the author can't otherwise read.
+    if keys.code_keys and get_field(side.agent_config, "repository", "url") == ".":
+        return secrets | _list_code_privileges(agent_type, side, keys.code_keys, secrets)
+
+    # No key is known to be harmless, so the whole input must be unchanged.
+    return secrets | {digest("agent", agent_type, whole_input): f"the agent {agent_type}"}
+
+
+def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Privileges:
+    """Return the privileges for an agent that renders files, such as Helm."""
     config = side.agent_config
-    if not keys.repository_keys:  # nothing is known to be harmless
-        fixed: Any = values
-        if keys.code_keys and get_field(config, "repository", "url") == ".":
-            # With the same secrets, the same files are hidden from the code.
-            fixed = sorted(privileges), dict(_list_fixed_keys(side, keys.code_keys))
-            privileges |= _list_environment_privileges(side)
-        return privileges | {digest("agent", agent.type, fixed): f"the agent {agent.type}"}
-    if others := {key: config[key] for key in config.keys() - keys.repository_keys}:
-        privilege = digest("keys", agent.type, _add_template_inputs(others, side))
-        privileges[privilege] = ", ".join(sorted(others))
-    for key in config.keys() & keys.connection_keys - others.keys():
-        for value in config[key] if isinstance(config[key], list) else [config[key]]:
-            inputs = _add_template_inputs(value, side)
-            # URLs and secret references have a colon. Paths and versions don't.
+    privileges = {}
+
+    # These keys form a single privilege, so that a pull request can't combine the credentials of
+    # one deployment with the URL of another.
+    restricted = {key: config[key] for key in config.keys() - keys.repository_keys}
+    if restricted:
+        privilege = digest("keys", agent_type, with_template_inputs(restricted, side))
+        privileges[privilege] = ", ".join(sorted(restricted))
+
+    # `chart: charts/api` is harmless, but `chart: oci://evil.test/x` makes a connection.
+    for key in config.keys() & keys.repository_keys & set(keys.connection_keys):
+        values = config[key] if isinstance(config[key], list) else [config[key]]
+        for value in values:
+            inputs = with_template_inputs(value, side)
+            # URLs and secret references (`{'env': 'TOKEN'}`) have a colon. Paths and versions
+            # don't. An expression can also compute one: `{{ 'oci%c//evil.test/x' % 58 }}`.
             if ":" in str(inputs) or not _SIMPLE_TEMPLATE.fullmatch(str(value)):
-                privileges[digest("connection", agent.type, key, inputs)] = key
+                privileges[digest("connection", agent_type, key, inputs)] = key
+
+    # Auto-detection guesses these URLs from files that the author can edit. They act like
+    # `repoAliases`, and would bypass the check of that key.
     for url in side.guesses.assumed_aliases:
-        privileges[digest("alias", agent.type, url)] = "an assumed repository alias"
+        privileges[digest("alias", agent_type, url)] = "an assumed repository alias"
     return privileges
 
 
-def has_own_credentials(config: Mapping[str, Any], environment: str) -> bool:
-    """Return whether the variables in a config's `env` depend on being in this environment."""
+def _list_code_privileges(
+    agent_type: str, side: Side, code_keys: Collection[str], secrets: _Privileges
+) -> _Privileges:
+    """Return the privileges for an agent that runs the pull request's code, such as Terraform.
+
+    The author can already edit the code of an existing stack. So a new stack is allowed if it has
+    exactly the secrets and tools of an existing one.
+    """
+    # Even a subset of the secrets is refused. The sandbox hides the files that secrets refer to,
+    # so removing `{file: /run/key}` would let the code read that file.
+    access = (sorted(secrets), _find_access_settings(side, code_keys))
+    privileges = {digest("agent", agent_type, access): f"the agent {agent_type}"}
+
+    # The author could get production's credentials by naming any new directory `prod`. So the
+    # environment must already have a stack with the same parent directory (ADR 48).
+    environment = str(side.environment.get("name"))
+    if has_own_credentials(side.agent_config, environment):
+        path = str(get_field(side.agent_config, "repository", "path"))
+        parent = with_template_inputs(posixpath.dirname(path) or path, side)
+        privileges[digest("environment", environment, parent)] = f"the credentials of {environment}"
+    return privileges
+
+
+def _find_access_settings(side: Side, code_keys: Collection[str]) -> dict[str, list[object]]:
+    """Return the settings that give code its tools and secrets, such as `bin` and `env`."""
+    access_settings = {}
+    for key, value in side.agent_config.items():
+        is_map = isinstance(value, Mapping) and read_secret_reference(value) is None
+        settings = {f"{key}.{name}": value[name] for name in value} if is_map else {key: value}
+        for path, setting in settings.items():
+            inputs = with_template_inputs(setting, side)
+            is_code_key = path in code_keys or (is_map and f"{key}.*" in code_keys)
+            # `workspace: "{{ resource.config.token }}"` would hand a secret to the code.
+            if not is_code_key or any(find_secret_references(inputs)):
+                access_settings[path] = inputs
+    return access_settings
+
+
+def has_own_credentials(config: JsonObject, environment: str) -> bool:
+    """Return whether the config's `env` may give this environment variables that others don't get.
+
+    That is the case if an entry lists it under `environments`, or if a template can depend on it:
+
+    >>> has_own_credentials({"env": ["TOKEN_{{ environment.name }}"]}, "prod")
+    True
+    >>> has_own_credentials({"env": ["TOKEN"]}, "prod")
+    False
+    """
     entries = config.get("env")
     for entry in find_maps(entries):
         if environment in find_strings(entry.get("environments")):
             return True
     templates = (text for text in find_strings(entries) if "{" in text)
     return any("environment" in text or "resource" in text for text in templates)
-
-
-def _list_environment_privileges(side: Side) -> dict[str, str]:
-    """An environment's own credentials go only to directories where it already has stacks."""
-    environment = str(side.environment.get("name"))
-    if not has_own_credentials(side.agent_config, environment):
-        return {}
-    path = str(get_field(side.agent_config, "repository", "path"))
-    parent = _add_template_inputs(posixpath.dirname(path) or path, side)
-    return {digest("environment", environment, parent): f"the credentials of {environment}"}
-
-
-def _list_fixed_keys(side: Side, code_keys: Collection[str]) -> Iterator[tuple[str, Any]]:
-    """Yield the keys that give code its tools and secrets, with their template inputs."""
-    for key, value in side.agent_config.items():
-        is_map = isinstance(value, Mapping) and read_secret_reference(value) is None
-        items = {f"{key}.{name}": value[name] for name in value} if is_map else {key: value}
-        for path, item in items.items():
-            inputs = _add_template_inputs(item, side)
-            is_free = path in code_keys or (is_map and f"{key}.*" in code_keys)
-            if not is_free or any(find_secret_references(inputs)):
-                yield path, inputs
-
-
-def digest_config(agent_type: str, side: Side | None) -> str:
-    """Return a digest that is equal for two sides if their configs render the same."""
-    if side is None:
-        return digest("config", agent_type, None)
-
-    inputs = _add_template_inputs(side.agent_config, side)
-    return digest("config", agent_type, inputs, asdict(side.guesses))
-
-
-def _add_template_inputs(value: Any, side: Side) -> list[Any]:
-    """Return the value, followed by everything that its templates can read, except the version."""
-    variables = replace(side, version=ANY_VERSION).build_template_variables()
-    templates = (text for text in find_strings(value) if "{" in text)
-    names = sorted({name for text in templates for name in _VARIABLE.findall(text)})
-    return [value, *(_look_up(name, variables) for name in names)]
-
-
-def _look_up(name: str, value: Any) -> Any:
-    """Follow a dotted name as far as it has keys. The rest may be a method of that value."""
-    for key in name.split("."):
-        if not isinstance(value, Mapping) or key not in value:
-            break
-        value = value[key]
-    return value

@@ -1,58 +1,87 @@
-"""Evaluate a change under the base's config too, if the head has another (ADR 30)."""
+"""Keep a pull request from hiding a change by also editing the inventory (ADR 30).
+
+An author could add a forbidden Pod in `app/bad.yaml`, and `exclude: [bad.yaml]` to the inventory
+(`foretell.yaml`). No policy rule would see the Pod, but the cluster would still deploy it.
+
+So if a pull request changes the config of a *target*, such as the cluster `eu`, its files are
+planned twice: as `eu` with its own config, and as `eu (base config)` with the target branch's.
+"""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from foretell.engine.coverage.config_paths import list_required_paths
-from foretell.engine.store.rows import PlanInputs, PlannedTarget
-from foretell.engine.targets.authority import digest_config
-from foretell.model.context import AgentRef, DispatchContext, TargetIdentity
-from foretell.model.inventory import Deployment, Environment, Inventory
-from foretell.model.plan import PlanRequest
-from foretell.model.target import SelectorMatcher, Target, select_targets
+from foretell.engine.store.rows import PlannedTarget
+from foretell.engine.targets.template_inputs import digest_config
 from foretell.system.reads import Changes
 
 
 def add_base_config_targets(
-    targets: Sequence[PlannedTarget], others: Iterable[PlannedTarget], changes: Changes
+    head_targets: Sequence[PlannedTarget], base_targets: Iterable[PlannedTarget], changes: Changes
 ) -> tuple[PlannedTarget, ...]:
-    """Return `targets`, and those `others` that would plan something else.
+    """Return `head_targets`, followed by the `base_targets` that could give another result.
 
-    A target whose chart, directory or values file is deleted can't be deployed as the target branch
-    configures it, so the head's config replaces it.
+    Both plan the same change of files, with the head's and the base's inventory respectively.
     """
-    configs = {target.target.key: set(_list_configs(target)) for target in targets}
+    configs_by_target = {
+        planned.target.key: _fingerprint_configs(planned) for planned in head_targets
+    }
     added = []
-    for target in others:
-        planned = configs.get(target.target.key)
-        if planned is None:
-            configs[target.target.key] = set(_list_configs(target))
-            added.append(target)
-        elif not (planned.issuperset(_list_configs(target)) or _lacks_files(target, changes)):
-            added.append(_mark_as_base_config(target))
-    return (*targets, *added)
+    for base_target in base_targets:
+        key = base_target.target.key
+        base_configs = _fingerprint_configs(base_target)
+
+        if key not in configs_by_target:
+            # Deleting the deployment or setting `resourceSelector: "false"` must not avoid a plan.
+            configs_by_target[key] = base_configs
+            added.append(base_target)
+            continue
+
+        # A skipped agent has no fingerprint, so `jobAgentSelector: "false"` is a difference too.
+        is_already_planned = base_configs <= configs_by_target[key]
+        if not is_already_planned and not _has_lost_its_files(base_target, changes):
+            added.append(_mark_as_base_config(base_target))
+    return (*head_targets, *added)
 
 
-def _list_contexts(target: PlannedTarget) -> Iterator[DispatchContext]:
-    return (invocation.context for invocation in target.invocations if invocation.context)
+class _ConfigFingerprint(NamedTuple):
+    """The inventory's influence on one agent's result."""
+
+    current_digest: str
+    proposed_digest: str
+    # An ApplicationSet selects clusters by label, so editing a label can hide its Applications.
+    argo_clusters: str
 
 
-def _list_configs(target: PlannedTarget) -> Iterator[tuple[str, ...]]:
-    for context in _list_contexts(target):
-        sides = (context.current, context.proposed)
-        clusters = repr([side and side.clusters for side in sides])
-        yield clusters, *(digest_config(context.agent.type, side) for side in sides)
-
-
-def _lacks_files(target: PlannedTarget, changes: Changes) -> bool:
-    """Return whether the change deletes a path of each of the target's agents."""
-    return all(
-        any(
-            path in changes.paths and not os.path.lexists(changes.head / path)
-            for path in list_required_paths(context.side)
+def _fingerprint_configs(target: PlannedTarget) -> set[_ConfigFingerprint]:
+    fingerprints = set()
+    for context in target.list_contexts():
+        clusters = [side and side.clusters for side in (context.current, context.proposed)]
+        fingerprint = _ConfigFingerprint(
+            current_digest=digest_config(context.agent.type, context.current),
+            proposed_digest=digest_config(context.agent.type, context.proposed),
+            argo_clusters=repr(clusters),
         )
-        for context in _list_contexts(target)
+        fingerprints.add(fingerprint)
+    return fingerprints
+
+
+def _has_lost_its_files(target: PlannedTarget, changes: Changes) -> bool:
+    """Return whether the change deletes a required chart, directory or values file of every agent.
+
+    After a move from `app/` to `new/`, the base's config can't be deployed, and its plan would only
+    fail. Pointing the head's config at a decoy doesn't exploit this exception: `engine/coverage/`
+    then reports that no target has read the files in `new/`.
+    """
+
+    def is_deleted(path: str) -> bool:
+        return path in changes.paths and not os.path.lexists(changes.head / path)
+
+    return all(
+        any(map(is_deleted, list_required_paths(context.side)))
+        for context in target.list_contexts()
     )
 
 
@@ -60,49 +89,3 @@ def _mark_as_base_config(planned: PlannedTarget) -> PlannedTarget:
     resource = planned.target.resource
     labeled = replace(resource, name=f"{resource.name} (base config)")
     return replace(planned, target=replace(planned.target, resource=labeled), is_base_config=True)
-
-
-class BaseIdentities:
-    """Finds the names and metadata that the base revision has for a target of the head."""
-
-    def __init__(self, inputs: PlanInputs, matches: SelectorMatcher) -> None:
-        base, self._matches = inputs.base or Inventory(), matches
-        self._deployment = inputs.deployment
-        self._base_deployment = next(
-            (item for item in base.deployments if item.slug == inputs.deployment.slug),
-            inputs.deployment,
-        )
-        self._environments = {item.name: item for item in base.environments}
-        self._resources = {item.identifier: item for item in base.resources}
-
-    def list_identities(
-        self, target: Target, agent: AgentRef, base_agent: AgentRef
-    ) -> list[TargetIdentity]:
-        """Return the target's own identity, followed by the base's if they differ."""
-        own = _make_identity(self._deployment, target, agent)
-        others = (
-            _make_identity(self._base_deployment, other, base_agent)
-            for other in self._list_base_targets(target)
-        )
-        # Compare the texts, because `True == 1`.
-        return [own, *(other for other in others if repr(other) != repr(own))]
-
-    def _list_base_targets(self, target: Target) -> Sequence[Target]:
-        """Return the target with the base's items. A resource stays in its old environments."""
-        environment = self._environments.get(target.environment.name, target.environment)
-        resource = self._resources.get(target.resource.identifier)
-        if resource is None:
-            return [Target(environment, target.resource)]
-        deployment = replace(self._base_deployment, resource_selector="")
-
-        def select(environments: Iterable[Environment]) -> Sequence[Target]:
-            request = PlanRequest("")
-            return select_targets(deployment, environments, [resource], request, self._matches)
-
-        same = select([environment]) if environment.name in self._environments else ()
-        return same or select(self._environments.values()) or [Target(environment, resource)]
-
-
-def _make_identity(deployment: Deployment, target: Target, agent: AgentRef) -> TargetIdentity:
-    environment, resource = target.environment.to_dict(), target.resource.to_dict()
-    return TargetIdentity(deployment.to_dict(), environment, resource, agent)

@@ -1,4 +1,4 @@
-"""Check which agent settings a request overrides."""
+"""Limit the agent settings that an API request can override with its `jobAgentConfig`."""
 
 from foretell.engine.agent.interface import Agents
 from foretell.errors import InvalidRequest, Problem
@@ -16,28 +16,27 @@ def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) ->
     """
     agent = agents.find(spec.type)
     if agent is None:
-        return
+        return  # the agent isn't installed, so the config is never used
+
     supported = agent.request_keys | agent.optional_request_keys
-    allowed = agent.request_keys if spec.request_keys is None else supported & {*spec.request_keys}
-    problems = [
-        Problem(
-            "body", f"jobAgentConfig.{key}", _explain_forbidden_key(key, key in supported, spec)
-        )
-        for key in config
-        if key not in allowed
-    ]
+    allowed = agent.request_keys
+    if spec.request_keys is not None:  # the inventory's `requestKeys` replaces the default
+        allowed = supported.intersection(spec.request_keys)
+
+    problems = []
+    for key in config:
+        if key in allowed:
+            continue
+        if key in supported:
+            hint = f"To allow it, add {key!r} to the agent's requestKeys in the inventory"
+        else:
+            hint = "Set it in the inventory"
+        message = f"a request can't set this for job agent {spec.name!r}. {hint}"
+        problems.append(Problem("body", f"jobAgentConfig.{key}", message))
+
     if problems:
         details = "; ".join(f"{problem.field}: {problem.message}" for problem in problems)
         raise InvalidRequest(details, problems)
-
-
-def _explain_forbidden_key(key: str, can_be_allowed: bool, spec: AgentSpec) -> str:
-    if can_be_allowed:
-        return (
-            f"a request can't set this for job agent {spec.name!r}. To allow it, add {key!r} to "
-            "the agent's requestKeys in the inventory"
-        )
-    return f"a request can't set this for job agent {spec.name!r}. Set it in the inventory"
 
 
 def find_agents(

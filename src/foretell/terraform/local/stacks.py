@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.engine.targets.authority import digest_config
+from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext, Side
 from foretell.model.plan import InvocationId

@@ -1,0 +1,250 @@
+"""Build the input of each agent that plans a target, or record why the agent can't run.
+
+An *invocation* is one agent, such as Helm, planning one *target*, such as a cluster. Its input, the
+*context*, has two *sides* to compare, each with a version, a config and variables:
+
+    proposed    the requested version, with the head's inventory
+    current     the base revision with its own inventory or, if the plan has no base, the version
+                that is recorded as deployed
+
+A problem with one target must not fail the plan. So it isn't raised, but becomes an invocation
+with a final status and no context. The status `UNSUPPORTED` means that the target is skipped.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from foretell.engine.agent.repository import restrict_context
+from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.config_paths import find_config_paths
+from foretell.engine.coverage.inputs import classify_file
+from foretell.engine.store.rows import PlanInputs, PlannedInvocation
+from foretell.engine.targets.agent_checks import AgentCheck, AgentChecks
+from foretell.engine.targets.authority import Authority, make_refusal
+from foretell.engine.targets.identities import TargetIdentities
+from foretell.engine.targets.revisions import RevisionTarget, TargetPair
+from foretell.errors import ForetellError, InvalidRequest
+from foretell.model.agent_pairs import AgentPair
+from foretell.model.context import AgentRef, DispatchContext, Revisions, Side, Version, make_version
+from foretell.model.inventory import AgentSpec
+from foretell.model.invocation import Status
+from foretell.model.plan import AgentId, InvocationId, Plan, PlanRequest
+from foretell.model.target import SelectorMatcher
+from foretell.system.ids import new_id
+from foretell.system.reads import Changes
+
+_NO_AGENT = AgentRef(AgentId(""), "", "")
+
+
+class InvocationBuilder:
+    """Builds the invocations for the targets of one deployment."""
+
+    def __init__(
+        self, plan: Plan, inputs: PlanInputs, agent_checks: AgentChecks, matches: SelectorMatcher
+    ) -> None:
+        self._plan = plan
+        self._inputs = inputs
+        self._agent_checks = agent_checks
+        self._identities = TargetIdentities(inputs, matches)
+        # Use the base's settings, so that a change can't add an ignore rule for itself.
+        self._compare = (inputs.find_base_deployment() or inputs.deployment).plan.compare
+
+        self._authority = None
+        if inputs.authority is not None:
+            keys = {agent_type: check.keys for (agent_type, _), check in agent_checks.items()}
+            self._authority = Authority(inputs.authority, inputs.deployment.slug, keys, matches)
+
+    def build(self, pair: TargetPair) -> tuple[PlannedInvocation, ...]:
+        """Return an invocation for each agent. Without agents, return one with the reason."""
+        try:
+            agent_pairs = pair.pair_agents()
+        except InvalidRequest as error:
+            return (_reject(_new_invocation(_NO_AGENT), error),)
+
+        if not agent_pairs:
+            message = "no job agent matches the deployment's jobAgentSelector"
+            skipped = _skip(_new_invocation(_NO_AGENT), message)
+            return (self._add_identities(skipped, pair, base_agent=_NO_AGENT),)
+
+        invocations = []
+        for agents in agent_pairs:
+            invocation = self._build_invocation(pair, agents)
+            base_agent = _make_ref(agents.current) if agents.current else invocation.agent
+            invocations.append(self._add_identities(invocation, pair, base_agent))
+        return tuple(invocations)
+
+    def _build_invocation(self, pair: TargetPair, agents: AgentPair) -> PlannedInvocation:
+        spec = agents.proposed or agents.current
+        assert spec is not None, "a pair has at least one agent"
+        check = self._agent_checks[spec.type, spec.name]
+        invocation = _new_invocation(_make_ref(spec), check.timeout)
+
+        if check.disabled_reason:
+            return _skip(invocation, check.disabled_reason)
+        if agents.unpaired:
+            message = (
+                f"Can't compare: the job agents of this target change ({agents.unpaired}), and "
+                "it's unclear which one replaces which. Change them in a separate commit."
+            )
+            # An invocation that is completed but has no result is reported as unknown.
+            return replace(invocation, status=Status.COMPLETED, message=message)
+
+        try:
+            context = self._build_context(invocation, pair, agents)
+        except ForetellError as error:  # for example, a variable has no value
+            return _reject(invocation, error)
+
+        try:
+            return replace(invocation, context=self._restrict(context, spec, check))
+        except InvalidRequest as error:
+            return _skip(invocation, error.message)
+
+    def _build_context(
+        self, invocation: PlannedInvocation, pair: TargetPair, agents: AgentPair
+    ) -> DispatchContext:
+        inputs = self._inputs
+        proposed = current = revisions = None
+        if pair.head and agents.proposed:
+            proposed = self._build_proposed_side(pair.head, agents.proposed)
+        if agents.current:
+            current = self._build_current_side(pair, agents.current)
+        if inputs.base_checkout and inputs.checkout:
+            revisions = Revisions(inputs.base_checkout, inputs.checkout)
+
+        return DispatchContext(
+            invocation_id=invocation.id,
+            plan_id=self._plan.id,
+            workspace_id=self._plan.workspace_id,
+            agent=invocation.agent,
+            proposed=proposed,
+            current=current,
+            head=self._plan.request.github,
+            compare=self._compare,
+            revisions=revisions,
+            plans_all=self._plan.request.plans_all,
+            assumption=inputs.assumptions.get(pair.target.resource.identifier),
+            amendments=inputs.amendments.get(pair.target.key, ()),
+            target_branch=inputs.target_branch,
+        )
+
+    def _build_proposed_side(self, head: RevisionTarget, spec: AgentSpec) -> Side:
+        if error := self._agent_checks[spec.type, spec.name].request_error:
+            raise InvalidRequest(error)
+        request = self._plan.request
+        return head.side_builder.build_side(
+            head.target, spec, make_version(request), request_config=request.job_agent_config
+        )
+
+    def _build_current_side(self, pair: TargetPair, spec: AgentSpec) -> Side | None:
+        """Return the side to compare with. None if the target is new, or its version is unknown."""
+        if pair.base:
+            checkout = self._inputs.base_checkout
+            version = Version(checkout.revision if checkout else "")
+            return pair.base.side_builder.build_side(pair.base.target, spec, version)
+        if self._inputs.base is not None:
+            return None  # the base revision doesn't have this target
+
+        assert pair.head is not None, "without a base revision, no target is removed"
+        builder = pair.head.side_builder
+        target = pair.head.target
+        deployed = self._inputs.deployed.get((target.environment.id, target.resource.id))
+        if deployed:
+            return builder.build_side(target, spec, deployed.version, variables=deployed.variables)
+
+        # No version is recorded. Unless the agent can query the target, assume that the pull
+        # request's merge base is deployed.
+        request = self._plan.request
+        reads_live_state = self._agent_checks[spec.type, spec.name].reads_live_state
+        if reads_live_state or not request.webhook.merge_base:
+            return None
+        side = builder.build_side(target, spec, _make_merge_base_version(request))
+        return replace(side, is_merge_base=True)
+
+    def _restrict(
+        self, context: DispatchContext, spec: AgentSpec, check: AgentCheck
+    ) -> DispatchContext:
+        """Apply the limits for an untrusted inventory. Raises InvalidRequest if it exceeds them."""
+        restricted = context
+        if self._inputs.owner:  # a server plans a repository's own inventory
+            restricted = restrict_context(context, check.keys.repository_keys, self._inputs.owner)
+
+        if self._authority:
+            # Without a current side, the agent would read objects of the author's choice from the
+            # cluster, and show them in the diff.
+            if check.reads_live_state and context.current is None:
+                raise make_refusal("a cluster's live state")
+            # Check the original: `restricted` also has URLs from the server's own settings.
+            for side in filter(None, (context.current, context.proposed)):
+                self._authority.check(spec, side)
+        return restricted
+
+    def _add_identities(
+        self, invocation: PlannedInvocation, pair: TargetPair, base_agent: AgentRef
+    ) -> PlannedInvocation:
+        """In a plan of two revisions, add the names and metadata that select policies."""
+        changes = self._inputs.changes
+        if not changes or invocation.status is Status.ERRORED:
+            return invocation
+
+        head_identity = self._identities.make_head_identity(pair.target, invocation.agent)
+        base_identities = self._identities.list_base_identities(
+            pair.target, base_agent, head_identity
+        )
+        if invocation.context:
+            if pair.head is None:
+                return invocation  # the context of a removed target already has the base's names
+            context = replace(invocation.context, base_identities=base_identities)
+            return replace(invocation, context=context)
+
+        # No agent will run. Getting a target skipped must not be a way around mandatory rules.
+        if _may_be_affected(pair, changes):
+            return replace(invocation, skipped_as=(head_identity, *base_identities))
+        return invocation
+
+
+def _may_be_affected(pair: TargetPair, changes: Changes) -> bool:
+    """Return whether a target's config changes, or a deployable file under one of its paths."""
+    base, head = pair.base, pair.head
+    if base is None or head is None:
+        return True
+    try:
+        if base.digest_configs() != head.digest_configs():
+            return True
+    except InvalidRequest:  # a variable has no value
+        return True
+
+    files = ComparedCheckouts(changes.base, changes.head)
+    destination = (head.target.environment, head.target.resource)
+    paths_per_agent = [
+        find_config_paths(head.side_builder.deployment, agent, destination, files)
+        for agent in head.select_agents()
+    ]
+    return any(
+        config_paths.may_contain(path) and classify_file(path, files)
+        for config_paths in paths_per_agent
+        for path in changes.files
+    )
+
+
+def _new_invocation(agent: AgentRef, timeout: timedelta = timedelta(0)) -> PlannedInvocation:
+    return PlannedInvocation(InvocationId(new_id()), agent, timeout, context=None)
+
+
+def _skip(invocation: PlannedInvocation, message: str) -> PlannedInvocation:
+    return replace(invocation, status=Status.UNSUPPORTED, message=message)
+
+
+def _reject(invocation: PlannedInvocation, error: ForetellError) -> PlannedInvocation:
+    return replace(invocation, status=Status.ERRORED, reason="rejected", message=error.message)
+
+
+def _make_ref(spec: AgentSpec) -> AgentRef:
+    return AgentRef(spec.id, spec.name, spec.type)
+
+
+def _make_merge_base_version(request: PlanRequest) -> Version:
+    """Return the merge base of a pull request from the webhook as a version."""
+    sha = request.webhook.merge_base
+    branch = request.webhook.base_branch
+    metadata = {**request.metadata, "git/sha": sha, "git/branch": branch}
+    return Version(sha, metadata=metadata)

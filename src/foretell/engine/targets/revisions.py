@@ -1,0 +1,101 @@
+"""A deployment's targets in the base and the head revision of an inventory (`foretell.yaml`).
+
+A *target* is a resource in an environment. A commit can add or remove it, or change its agents and
+their configs, so each revision has its own definition of the target.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from foretell.engine.targets.template_inputs import ANY_VERSION, digest_config
+from foretell.model.agent_pairs import AgentPair, pair_agents
+from foretell.model.context import Checkout
+from foretell.model.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.plan import PlanRequest
+from foretell.model.side_builder import SideBuilder, list_argo_clusters
+from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
+
+TargetKey = tuple[str, str]
+"""`Target.key`: the environment's name and the resource's identifier."""
+
+
+@dataclass(frozen=True, slots=True)
+class RevisionTarget:
+    """A target as one revision defines it.
+
+    Attributes:
+        side_builder: Builds an agent's input for this revision.
+        all_agents: All agents of the revision's inventory.
+    """
+
+    target: Target
+    side_builder: SideBuilder
+    all_agents: Sequence[AgentSpec]
+
+    def select_agents(self) -> tuple[AgentSpec, ...]:
+        """Return the agents that plan the target. Raises InvalidRequest for a broken selector."""
+        builder = self.side_builder
+        return select_agents(builder.deployment, self.target, self.all_agents, builder.matches)
+
+    def digest_configs(self) -> set[str]:
+        """Return a digest of the config of each agent that plans the target."""
+        return {
+            digest_config(agent.type, self.side_builder.build_side(self.target, agent, ANY_VERSION))
+            for agent in self.select_agents()
+        }
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TargetPair:
+    """Both definitions of a target, of which at least one exists.
+
+    Attributes:
+        base: None if the target is new, or if the plan has no base revision.
+        head: None if the target is removed.
+    """
+
+    base: RevisionTarget | None
+    head: RevisionTarget | None
+
+    @property
+    def target(self) -> Target:
+        """The head's target, or the base's if it's removed."""
+        newest = self.head or self.base
+        assert newest is not None, "the target must exist in the head or the base revision"
+        return newest.target
+
+    def pair_agents(self) -> tuple[AgentPair, ...]:
+        """Match the head's agents with the base's. Raises InvalidRequest for a broken selector."""
+        base_agents = self.base.select_agents() if self.base else ()
+        if self.head is None:
+            return tuple(AgentPair(proposed=None, current=agent) for agent in base_agents)
+
+        head_agents = self.head.select_agents()
+        if self.base is None:
+            # The same agent renders the deployed version, if there is one.
+            return tuple(AgentPair(proposed=agent, current=agent) for agent in head_agents)
+        if not head_agents:
+            return ()  # the target is reported as skipped, and not as deleted
+        return pair_agents(head_agents, base_agents)
+
+
+class InventoryRevision:
+    """A deployment and its inventory at one revision."""
+
+    def __init__(
+        self,
+        deployment: Deployment,
+        inventory: Inventory,
+        checkout: Checkout | None,
+        matches: SelectorMatcher,
+    ) -> None:
+        self._inventory = inventory
+        clusters = list_argo_clusters(inventory.resources)
+        self._side_builder = SideBuilder(deployment, matches, checkout, clusters)
+
+    def select_targets(self, request: PlanRequest) -> dict[TargetKey, RevisionTarget]:
+        """Return the targets that the request selects, sorted by key."""
+        builder = self._side_builder
+        inventory = self._inventory
+        targets = select_inventory_targets(builder.deployment, inventory, request, builder.matches)
+        return {target.key: RevisionTarget(target, builder, inventory.agents) for target in targets}
