@@ -1,16 +1,26 @@
-"""Run a whole plan in memory, without a database or a queue.
+"""Run a whole plan in one process, without a database or a queue.
 
-It calls the same functions as the steps of a server, so that both give the same report.
+A plan has *targets*, such as the cluster `eu-1` in `prod`. An *invocation* is one agent, such as
+Helm, planning one target. Each invocation is an asyncio task here and a queued job on a server.
+Both call the same functions in `steps/`, so they produce the same report.
+
+`PlanRunner.run` shows the three stages for one deployment. `planning/planner.py` calls them
+separately, to plan several deployments that can depend on each other.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.in_memory_results import (
+    FinishedInvocation,
+    InMemoryResults,
+    make_target_states,
+)
 from foretell.engine.outcomes.evaluation import evaluate_response
 from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.outcomes.rules import PolicyGate
@@ -21,7 +31,6 @@ from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep_agents
 from foretell.engine.store.rows import (
     FinalStatus,
     PlanInputs,
-    PlannedApplication,
     PlannedInvocation,
     PlannedTarget,
 )
@@ -29,7 +38,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import AgentRef, DispatchContext
+from foretell.model.context import DispatchContext
 from foretell.model.inventory import AgentSpec, Policy
 from foretell.model.invocation import Invocation
 from foretell.model.limits import PlanLimits
@@ -46,24 +55,27 @@ from foretell.model.plan import (
 from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.result import Done, KindResult
 from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.verdict import Verdict
+from foretell.model.state import TargetState
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 from foretell.system.sandbox import Isolation, ThreadIsolation
 
 ProgressCallback = Callable[[int, int, str], None]
-"""Called with the number of settled invocations, their total, and the reason for waiting."""
+"""Called with the number of finished invocations, their total, and the reason for waiting."""
 
 _ABANDON_TIMEOUT = timedelta(seconds=15)
+"""How long an agent may clean up after its plan is canceled."""
 _STALL_TIMEOUT = timedelta(seconds=10)
-_MAX_EVALUATIONS = 4
+_MAX_CONCURRENT_EVALUATIONS = 4
 
 
 @dataclass(frozen=True, slots=True)
 class FinishedPlan:
-    """A plan's report, the invocations that have results, and the results with their content."""
+    """A plan's report, and the full, masked content of the results that it refers to.
+
+    `invocations` omits those that ended without results.
+    """
 
     report: PlanReport
     invocations: Mapping[InvocationId, Invocation] = field(default_factory=dict)
@@ -81,15 +93,16 @@ class PreparedPlan:
 
     def list_contexts(self) -> list[DispatchContext]:
         """Return the input of each invocation that calls an agent."""
-        invocations = (item for target in self.targets for item in target.invocations)
-        return [invocation.context for invocation in invocations if invocation.context]
+        return [context for target in self.targets for context in target.list_contexts()]
 
 
 @dataclass(frozen=True, slots=True)
 class PlanRunner:
-    """Runs plans. `concurrency` limits the number of agent calls at a time, over all plans.
+    """Runs plans in memory. A `workspace` argument is the workspace's slug.
 
-    `validator` may be None if no plan has policies.
+    Attributes:
+        validator: Evaluates policy rules. May be None if no plan has policies.
+        concurrency: Limits the simultaneous agent calls of all plans together.
     """
 
     agents: Agents
@@ -111,10 +124,7 @@ class PlanRunner:
         policies: Sequence[Policy] = (),
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
-        """Plan every target and return the finished plan. `workspace` is a slug.
-
-        If canceled, gives the agents up to 15 seconds to clean up.
-        """
+        """Plan every target of one deployment."""
         prepared = await self.prepare(workspace, request, inputs)
         await self.introduce_peers([prepared])
         return await self.run_prepared(prepared, policies, on_progress)
@@ -122,13 +132,13 @@ class PlanRunner:
     async def prepare(
         self, workspace: str, request: PlanRequest, inputs: PlanInputs
     ) -> PreparedPlan:
-        """Find a deployment's targets. If a selector is invalid, the plan has failed."""
+        """Create a plan and build its targets. An invalid selector gives a failed plan."""
         submission = Submission(make_workspace_id(workspace), inputs.deployment.id, request)
         plan = make_plan(submission, PlanId(new_id()), self.clock.now(), self.limits)
         return await self.prepare_within(plan, workspace, inputs)
 
     async def prepare_within(self, plan: Plan, workspace: str, inputs: PlanInputs) -> PreparedPlan:
-        """Like `prepare`, for a plan that has its request and its deadline already."""
+        """Build targets for an existing plan, with that plan's id, request and deadline."""
         try:
             targets = await build_targets(plan, inputs, self.agents, self.selectors)
         except InvalidRequest as error:
@@ -139,15 +149,25 @@ class PlanRunner:
     async def introduce_peers(
         self, plans: Sequence[PreparedPlan], unselected: Sequence[PlanInputs] = ()
     ) -> None:
-        """Tell each agent that `has_peers` all its targets, also those of `unselected` inputs."""
+        """Give each agent that sets `has_peers` the inputs of all its targets, before any runs.
+
+        A Terraform stack can depend on a stack of another deployment, for example.
+
+        Args:
+            plans: The plans that are about to run. They share a workspace and a request.
+            unselected: Deployments that won't be planned, but that the plans may depend on.
+        """
         contexts = [context for plan in plans for context in plan.list_contexts()]
         agents = map(self.agents.find, {context.agent.type for context in contexts})
-        if interested := [agent for agent in agents if agent and agent.has_peers]:
-            prepare = partial(self.prepare, plans[0].workspace, plans[0].plan.request)
-            for other in await asyncio.gather(*map(prepare, unselected)):
-                contexts += other.list_contexts()
-            for agent in interested:
-                agent.set_peers([item for item in contexts if item.agent.type == agent.type])
+        agents_with_peers = [agent for agent in agents if agent and agent.has_peers]
+        if not agents_with_peers:
+            return
+
+        prepare = partial(self.prepare, plans[0].workspace, plans[0].plan.request)
+        for unselected_plan in await asyncio.gather(*map(prepare, unselected)):
+            contexts += unselected_plan.list_contexts()
+        for agent in agents_with_peers:
+            agent.set_peers([context for context in contexts if context.agent.type == agent.type])
 
     async def run_prepared(
         self,
@@ -156,95 +176,123 @@ class PlanRunner:
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
         """Run the agents and the rules of a prepared plan."""
-        workspace, plan, deployment = prepared.workspace, prepared.plan, prepared.inputs.deployment
+        workspace = prepared.workspace
+        plan = prepared.plan
+        deployment = prepared.inputs.deployment
         slug_and_name = (deployment.slug, deployment.name)
         if plan.status is PlanStatus.FAILED:
             return FinishedPlan(make_report(plan, workspace, slug_and_name, ()))
+
         targets = await apply_policies(self.selectors, policies, prepared.targets)
         plan = replace(plan, fanned_out_at=self.clock.now())
         invocation_count = sum(len(target.invocations) for target in targets)
-        run = _PlanRun(self, plan, policies, on_progress, invocation_count)
-        if on_progress:
-            on_progress(0, invocation_count, "")
-        async with asyncio.TaskGroup() as group:
-            tasks_by_target = [
-                [
-                    group.create_task(run.invoke(target, invocation))
-                    for invocation in target.invocations
-                ]
-                for target in targets
-            ]
-        target_states = [
-            state
-            for target, target_tasks in zip(targets, tasks_by_target, strict=True)
-            for state in _make_target_states(target, [task.result() for task in target_tasks])
-        ]
+        progress = _Progress(on_progress, invocation_count, self.clock)
+        progress.report()
+
+        saved = InMemoryResults()
+        run = _PlanRun(self, plan, policies, progress, saved=saved)
+        target_states = await run.run_targets(targets)
+
         plan = plan.complete(self.clock.now())
         report = make_report(plan, workspace, slug_and_name, aggregate_targets(target_states))
-        return FinishedPlan(report, run.invocations, run.results)
+        return FinishedPlan(report, saved.invocations, saved.results)
 
     async def sweep(self, specs: Sequence[AgentSpec]) -> None:
         """Let the agents delete the objects that a killed run left on other systems."""
         await sweep_agents(self.agents, self.secrets, specs, frozenset(), self.plan_ttl)
 
 
-@dataclass(frozen=True, slots=True)
-class _FinishedInvocation:
-    """The final state of an invocation, and of each of its applications."""
+class _Progress:
+    """Counts finished invocations for a `ProgressCallback`."""
 
-    state: InvocationState
-    applications: Sequence[tuple[PlannedApplication, InvocationState]] = ()
+    def __init__(self, callback: ProgressCallback | None, total: int, clock: Clock) -> None:
+        self._callback = callback
+        self._total = total
+        self._clock = clock
+        self._finished = 0
+        self._last_finished_at = clock.now()
+
+    def advance(self) -> None:
+        self._finished += 1
+        self._last_finished_at = self._clock.now()
+        self.report()
+
+    def report(self, waiting_reason: str = "") -> None:
+        """Report the counts. Include the reason only if no invocation has finished for a while."""
+        if self._callback:
+            is_stalled = self._clock.now() - self._last_finished_at >= _STALL_TIMEOUT
+            self._callback(self._finished, self._total, waiting_reason if is_stalled else "")
 
 
 class _PlanRun:
-    """The state of one running plan."""
+    """Runs the invocations of one plan, and saves their results in `saved`."""
 
     def __init__(
         self,
         runner: PlanRunner,
         plan: Plan,
         policies: Sequence[Policy],
-        on_progress: ProgressCallback | None,
-        invocation_count: int,
+        progress: _Progress,
+        saved: InMemoryResults,
     ) -> None:
         self._runner = runner
         self._plan = plan
         self._policies = policies
-        self._on_progress = on_progress
-        self._invocation_count = invocation_count
-        self._finished_count = 0
-        self._last_finished_at = runner.clock.now()
-        # Not `runner.concurrency`: rules would wait for all queued agents, and hold real values.
-        self._rule_slots = asyncio.Semaphore(_MAX_EVALUATIONS)
-        self.invocations: dict[InvocationId, Invocation] = {}
-        self.results: dict[ResultId, KindResult] = {}
+        self._progress = progress
+        self._saved = saved
+        # With `runner.concurrency`, rules would wait behind all queued agent calls, and the
+        # unmasked results would stay in memory until then.
+        self._rule_slots = asyncio.Semaphore(_MAX_CONCURRENT_EVALUATIONS)
 
-    async def invoke(
-        self, target: PlannedTarget, planned: PlannedInvocation
-    ) -> _FinishedInvocation:
-        """Run the agent and the rules, and return the invocation's final state."""
+    async def run_targets(self, targets: Sequence[PlannedTarget]) -> list[TargetState]:
+        """Run all invocations concurrently, and return the final states in the targets' order."""
+        tasks_by_target = []
+        async with asyncio.TaskGroup() as group:
+            for target in targets:
+                tasks = [
+                    group.create_task(self._invoke(target.id, planned))
+                    for planned in target.invocations
+                ]
+                tasks_by_target.append((target, tasks))
+
+        states: list[TargetState] = []
+        for target, tasks in tasks_by_target:
+            states += make_target_states(target, [task.result() for task in tasks])
+        return states
+
+    async def _invoke(self, target_id: TargetId, planned: PlannedInvocation) -> FinishedInvocation:
+        """Run the agent, and then the policy rules on its response."""
         if planned.context is None:  # nothing to run, for example because no agent matches
+            self._progress.advance()
             final = FinalStatus(planned.status, planned.reason, planned.message)
-            state = _make_state(planned.id, planned.agent, final)
-            finished = _FinishedInvocation(replace(state, verdicts=planned.verdicts))
-        else:
-            invocation = Invocation(
-                id=planned.id,
-                plan_id=self._plan.id,
-                target_id=target.id,
-                context=planned.context,
-                timeout=planned.timeout,
-                plan_deadline_at=self._plan.deadline_at,
-                has_policies=bool(self._policies),
+            return FinishedInvocation.without_results(
+                planned.id, planned.agent, final, planned.verdicts
             )
-            finished = await self._finish(*await self._poll_agent(invocation))
-        self._finished_count += 1
-        self._last_finished_at = self._runner.clock.now()
-        self._show_progress()
+
+        invocation = Invocation(
+            id=planned.id,
+            plan_id=self._plan.id,
+            target_id=target_id,
+            context=planned.context,
+            timeout=planned.timeout,
+            plan_deadline_at=self._plan.deadline_at,
+            has_policies=bool(self._policies),
+        )
+        invocation, response = await self._poll_agent(invocation)
+
+        runner = self._runner
+        gate = None
+        if runner.validator:
+            gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
+        async with self._rule_slots:
+            evaluation = await evaluate_response(gate, self._policies, invocation.context, response)
+
+        finished = self._saved.save(invocation, evaluation)
+        self._progress.advance()
         return finished
 
     async def _poll_agent(self, invocation: Invocation) -> tuple[Invocation, Done | FinalStatus]:
-        """Call the agent until it finishes; if canceled, let it clean up."""
+        """Call the agent until it finishes. Returns the updated invocation and its response."""
         runner = self._runner
         try:
             while True:
@@ -257,106 +305,15 @@ class _PlanRun:
                     response = await run_attempt(runner.agents, runner.clock, invocation)
                 if not isinstance(response, Requeue):
                     return invocation, response
+
                 state = response.pending.state if response.pending else invocation.state
                 invocation = replace(invocation, state=state, message=response.message)
-                self._show_progress(response.message)
+                self._progress.report(response.message)
                 await runner.sleep(response.delay.total_seconds())
         except asyncio.CancelledError:
+            # An agent that has started may have objects to delete, such as a temporary Application.
             if invocation.attempts:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_ABANDON_TIMEOUT.total_seconds()):
                         await abandon_invocation(runner.agents, invocation)
             raise
-
-    async def _finish(
-        self, invocation: Invocation, response: Done | FinalStatus
-    ) -> _FinishedInvocation:
-        """Evaluate the response and its applications, and keep their results."""
-        runner = self._runner
-        gate = None
-        if runner.validator:
-            gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
-        async with self._rule_slots:
-            evaluation = await evaluate_response(gate, self._policies, invocation.context, response)
-        if isinstance(evaluation.response, FinalStatus):
-            state = _make_state(invocation.id, invocation.context.agent, evaluation.response)
-            return _FinishedInvocation(replace(state, verdicts=evaluation.verdicts))
-        application_states = []
-        for application in evaluation.applications:
-            target_id = application.make_target_id(invocation.target_id)
-            own = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
-            state = self._record_outcome(own, application.done, application.verdicts)
-            # Drop the application's results, because they have real values.
-            application_states.append((replace(application, done=Done(())), state))
-        state = self._record_outcome(invocation, evaluation.response, evaluation.verdicts)
-        return _FinishedInvocation(state, application_states)
-
-    def _record_outcome(
-        self, invocation: Invocation, done: Done, verdicts: tuple[Verdict, ...]
-    ) -> InvocationState:
-        return replace(
-            _make_state(invocation.id, invocation.context.agent, FinalStatus.from_outcome(done)),
-            evidence=done.evidence,
-            verdicts=verdicts,
-            results=self._record_results(invocation, done),
-        )
-
-    def _record_results(self, invocation: Invocation, done: Done) -> tuple[ResultState, ...]:
-        """Keep the results as the database would: without their real values."""
-        results = tuple(replace(result, unmasked=None) for result in done.results)
-        context = replace(invocation.context, observed_version=done.observed_version)
-        self.invocations[invocation.id] = replace(invocation, context=context, results=results)
-        states = []
-        for index, result in enumerate(results):
-            # As in the database, the first result has the id of its invocation.
-            id = ResultId(invocation.id if index == 0 else new_id())
-            self.results[id] = result
-            states.append(ResultState.from_result(id, result))
-        return tuple(states)
-
-    def _show_progress(self, message: str = "") -> None:
-        """Report progress. Include `message` only if no agent has finished for a while."""
-        if self._on_progress:
-            is_stalled = self._runner.clock.now() - self._last_finished_at >= _STALL_TIMEOUT
-            self._on_progress(
-                self._finished_count, self._invocation_count, message if is_stalled else ""
-            )
-
-
-def _make_state(id: InvocationId, agent: AgentRef, final: FinalStatus) -> InvocationState:
-    return InvocationState(id, agent, final.status, final.reason, final.message)
-
-
-def _make_target_states(
-    planned_target: PlannedTarget, invocations: Sequence[_FinishedInvocation]
-) -> Iterator[TargetState]:
-    """Yield the state of the target, and of each application that its agents returned."""
-    environment, resource = planned_target.target.environment, planned_target.target.resource
-    parent = TargetState(
-        id=planned_target.id,
-        environment_id=environment.id,
-        environment_name=environment.name,
-        resource_id=resource.id,
-        resource_name=resource.name,
-        resource_identifier=resource.identifier,
-        invocations=tuple(invocation.state for invocation in invocations),
-        change=planned_target.change,
-        is_base_config=planned_target.is_base_config,
-    )
-    yield parent
-    applications: dict[TargetId, TargetState] = {}
-    for application, state in (
-        pair for invocation in invocations for pair in invocation.applications
-    ):
-        id = application.make_target_id(parent.id)
-        applications[id] = replace(
-            parent,
-            id=id,
-            resource_id=application.resource.id,
-            resource_name=application.resource.name,
-            resource_identifier=application.resource.identifier,
-            invocations=(*applications[id].invocations, state) if id in applications else (state,),
-            parent_id=parent.id,
-            cluster=application.cluster,
-        )
-    yield from applications.values()
