@@ -1,5 +1,8 @@
 """Run a plan: find its targets, call an agent for each, and evaluate the results.
 
+A *target* is a resource in an environment, such as the cluster `eu-1` in `prod`. An *agent*, such
+as Helm or Terraform, computes its changes. The *inventory* (`foretell.yaml`) lists both.
+
 The engine contains nothing about Kubernetes, Terraform or PostgreSQL. It works through two
 interfaces, `agent/` and `store/`, and has two entry points that share the same functions:
 

@@ -1,4 +1,8 @@
-"""The installation's secret key: configured, or created once in the data directory."""
+"""Read the installation's secret key, or create it on first use.
+
+A plain hash of a short secret can be guessed, so content with secrets is hashed with this key
+(HMAC). All workers of a server need the same key, because they compare each other's digests.
+"""
 
 import os
 import secrets
@@ -19,6 +23,7 @@ def read_installation_key(settings: Settings) -> bytes:
     """
     if settings.secret_key is not None:
         return _check_length(settings.secret_key.get_secret_value().encode(), "FORETELL_SECRET_KEY")
+
     path = settings.data_dir / FILE_NAME
     try:
         return _check_length(_read_or_create(path), str(path))
@@ -29,36 +34,10 @@ def read_installation_key(settings: Settings) -> bytes:
         ) from error
 
 
-def _read_or_create(path: Path) -> bytes:
-    """Read the key file, creating it if needed. If two processes create it, the first wins."""
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        temp_file = path.with_name(f"{FILE_NAME}.{secrets.token_hex(8)}")
-        with open(os.open(temp_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(secrets.token_hex(MIN_KEY_BYTES).encode() + b"\n")
-        try:
-            os.link(temp_file, path)
-        except FileExistsError:
-            pass
-        finally:
-            temp_file.unlink()
-    return path.read_bytes().strip()
-
-
-def _check_length(key: bytes, source: str) -> bytes:
-    if len(key) < MIN_KEY_BYTES:
-        raise InvalidRequest(
-            f"{source}: the key has {len(key)} bytes, but needs at least {MIN_KEY_BYTES}. Create"
-            " one with: python3 -c 'import secrets; print(secrets.token_hex(32))'"
-        )
-    return key
-
-
 async def verify_installation_key(settings: Settings, store: Store) -> bytes:
-    """Return the installation key, after checking that the other workers use the same key.
+    """Return the installation key. Raises Conflict if the other workers use a different one.
 
-    The first worker saves its key's id in the database. Raises Conflict if our key's id differs.
-    All workers need the same key, because they compare digests that are computed with that key.
+    The first worker saves its key's id in the database, and the others compare theirs with it.
     """
     key = read_installation_key(settings)
     key_id = make_installation_key_id(key)
@@ -76,3 +55,31 @@ async def verify_installation_key(settings: Settings, store: Store) -> bytes:
 def make_installation_key_id(key: bytes) -> str:
     """Return a digest that identifies the key in the database without revealing it."""
     return digest_with_key("key-id", key)
+
+
+def _read_or_create(path: Path) -> bytes:
+    """Read the key file, creating it if needed. If two processes create it, the first wins."""
+    if not path.exists():
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        temp_file = path.with_name(f"{FILE_NAME}.{secrets.token_hex(8)}")
+        with open(os.open(temp_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(secrets.token_hex(MIN_KEY_BYTES).encode() + b"\n")
+
+        # A link publishes the complete file at once. Unlike a rename, it never replaces a key that
+        # another process has created in the meantime.
+        try:
+            os.link(temp_file, path)
+        except FileExistsError:
+            pass
+        finally:
+            temp_file.unlink()
+    return path.read_bytes().strip()
+
+
+def _check_length(key: bytes, source: str) -> bytes:
+    if len(key) < MIN_KEY_BYTES:
+        raise InvalidRequest(
+            f"{source}: the key has {len(key)} bytes, but needs at least {MIN_KEY_BYTES}. Create"
+            " one with: python3 -c 'import secrets; print(secrets.token_hex(32))'"
+        )
+    return key

@@ -1,4 +1,14 @@
-"""Set up the agents, their tools and the rule engine for in-memory plans, without a database."""
+"""Set up a `PlanRunner` with its agents (Helm, Terraform and so on) and the services they use.
+
+How far agents trust the planned files depends on where they run:
+
+              isolation   in_pipeline
+    laptop    None        False         trusted: parsed in this process, with the user's access
+    CI job    a sandbox   True          untrusted: a pull request's files are parsed in the sandbox
+    server    a sandbox   False         also limits secret files to `settings.secret_roots`
+
+`open_runner` sets up the first two. A server calls `make_tools` and `make_runner` itself.
+"""
 
 import asyncio
 import os
@@ -26,6 +36,46 @@ from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
 
 
+@asynccontextmanager
+async def open_runner(
+    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None, only_agent: str = ""
+) -> AsyncIterator[PlanRunner]:
+    """Yield a `PlanRunner` that needs no server or database.
+
+    Args:
+        has_rules: Whether any plan has policies, and so needs OPA.
+        isolation: The sandbox for an untrusted pull request in a CI job. None trusts the files.
+        only_agent: An agent type such as "terraform". If set, other agents' targets are skipped.
+    """
+    make_private_directory(settings.cache_dir)
+    remove_leftovers(settings.cache_dir)
+    secret_key = read_installation_key(settings)
+
+    async with AsyncExitStack() as stack:
+        templates = await stack.enter_async_context(Templates())
+        tools = make_tools(
+            settings,
+            templates,
+            InMemoryRateLimiter(),
+            secret_key,
+            isolation=isolation,
+            in_pipeline=isolation is not None,
+        )
+        stack.push_async_callback(tools.aclose)
+
+        validator = None
+        if has_rules:
+            from foretell.policy.opa import Opa  # slow to import
+
+            validator = Opa(tools.toolchain, has_plugins=has_plugin_agents())
+
+        installed = list(find_entry_points(GROUP))
+        if only_agent:
+            installed = [point for point in installed if point.name == only_agent]
+        agents = await stack.enter_async_context(Registry(tools, installed))
+        yield make_runner(settings, tools, agents, validator)
+
+
 def make_tools(  # noqa: PLR0913
     settings: Settings,
     templates: Templates,
@@ -36,11 +86,7 @@ def make_tools(  # noqa: PLR0913
     isolation: Isolation | None = None,
     in_pipeline: bool = False,
 ) -> AgentTools:
-    """Return the services that agents use. `clock` defaults to the system clock.
-
-    `isolation` is the sandbox for untrusted content. Without it, as in a local plan, agents can
-    read the user's files and environment, and they parse content in this process.
-    """
+    """Return the services that agents use. Without `isolation`, they trust the planned files."""
     agent_settings = make_agent_settings(
         settings, trusted=isolation is None, in_pipeline=in_pipeline
     )
@@ -61,46 +107,6 @@ def make_tools(  # noqa: PLR0913
     )
 
 
-def find_installed_agents(settings: Settings) -> Agents:
-    """Return the registry of installed agents, without starting anything."""
-    placeholder_key = bytes(MIN_KEY_BYTES)
-    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), placeholder_key))
-
-
-@asynccontextmanager
-async def open_runner(
-    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None, only_agent: str = ""
-) -> AsyncIterator[PlanRunner]:
-    """Yield a `PlanRunner` for local plans, which need no server or database.
-
-    OPA support is loaded only with `has_rules`, because it's slow to import. With `isolation`,
-    the repository's files aren't trusted, as on a server. With `only_agent`, the targets of other
-    types of agents are unsupported.
-    """
-    make_private_directory(settings.cache_dir)
-    remove_leftovers(settings.cache_dir)
-    secret_key = read_installation_key(settings)
-    async with AsyncExitStack() as stack:
-        templates = await stack.enter_async_context(Templates())
-        tools = make_tools(
-            settings,
-            templates,
-            InMemoryRateLimiter(),
-            secret_key,
-            isolation=isolation,
-            in_pipeline=isolation is not None,
-        )
-        stack.push_async_callback(tools.aclose)
-        validator = None
-        if has_rules:
-            from foretell.policy.opa import Opa
-
-            validator = Opa(tools.toolchain, has_plugins=has_plugin_agents())
-        installed = [point for point in find_entry_points(GROUP) if only_agent in ("", point.name)]
-        agents = await stack.enter_async_context(Registry(tools, installed))
-        yield make_runner(settings, tools, agents, validator)
-
-
 def make_runner(
     settings: Settings, tools: AgentTools, agents: Agents, validator: Validator | None
 ) -> PlanRunner:
@@ -116,3 +122,9 @@ def make_runner(
         plan_ttl=settings.plan_ttl,
         isolation=tools.isolation,
     )
+
+
+def find_installed_agents(settings: Settings) -> Agents:
+    """Return the installed agents for inspection only: they have no real secret key."""
+    placeholder_key = bytes(MIN_KEY_BYTES)
+    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), placeholder_key))
