@@ -109,3 +109,21 @@ def test_the_code_of_another_repository_gives_a_pull_request_no_power() -> None:
     config = STACK | {"repository": {"url": "https://git.example.com/infra"}}
     head = make_inventory(config | {"workspace": "a"}, {})
     assert find_refusal(make_inventory(config, {}), head, CODE) == "the agent tool"
+
+
+@pytest.mark.parametrize(
+    ("config", "refused"),
+    [
+        ({"allowedSources": ["git@evil.test/x"]}, "allowedSources"),
+        ({"repoAliases": [" git@evil.test/x"]}, "repoAliases"),
+        ({"repoAliases": ["git{{ resource.config.at }}evil.test/x"]}, "repoAliases"),
+        ({"allowedSources": ["git@example.com/known"]}, ""),
+        ({"revision": "web@1.2.3"}, ""),
+        ({"revision": "web{{ resource.config.at }}1.2.3"}, ""),
+    ],
+)
+def test_an_ssh_url_without_a_colon_is_a_url(config: Any, refused: str) -> None:
+    keys = {"allowedSources", "repoAliases", "revision"}
+    base = make_inventory({"allowedSources": ["git@example.com/known"]}, {})
+    head = make_inventory(config, {"at": "@"})
+    assert find_refusal(base, head, AgentKeys(keys, keys)) == refused

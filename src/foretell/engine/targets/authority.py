@@ -28,6 +28,7 @@ from foretell.model.secret_reference import find_secret_references, read_secret_
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.text.nested import find_maps, find_strings, get_field
+from foretell.text.urls import to_git_syntax
 from foretell.text.wording import join_names
 
 _Privileges = dict[str, str]
@@ -151,9 +152,7 @@ def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Pr
         values = config[key] if isinstance(config[key], list) else [config[key]]
         for value in values:
             inputs = with_template_inputs(value, side)
-            # URLs and secret references (`{'env': 'TOKEN'}`) have a colon. Paths and versions
-            # don't. An expression can also compute one: `{{ 'oci%c//evil.test/x' % 58 }}`.
-            if ":" in str(inputs) or not _SIMPLE_TEMPLATE.fullmatch(str(value)):
+            if _may_be_url_or_secret(str(value), str(inputs)):
                 privileges[digest("connection", agent_type, key, inputs)] = key
 
     # Auto-detection guesses these URLs from files that the author can edit. They act like
@@ -161,6 +160,22 @@ def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Pr
     for url in side.guesses.assumed_aliases:
         privileges[digest("alias", agent_type, url)] = "an assumed repository alias"
     return privileges
+
+
+def _may_be_url_or_secret(text: str, text_with_inputs: str) -> bool:
+    """Return False only if a setting is certain to render to a plain path or version."""
+    # An expression can compute anything: `{{ 'oci%c//evil.test/x' % 58 }}`.
+    if not _SIMPLE_TEMPLATE.fullmatch(text):
+        return True
+
+    # Secret references (`{'env': 'TOKEN'}`) and nearly all URLs have a colon.
+    if ":" in text_with_inputs:
+        return True
+
+    # The exception is Argo CD's `git@evil.test/x`, which a template can assemble from parts.
+    if "{" in text:
+        return "@" in text_with_inputs and "/" in text_with_inputs
+    return to_git_syntax(text).startswith("ssh://")
 
 
 def _list_code_privileges(
