@@ -277,7 +277,9 @@ class ReportLayout:
     @property
     def diffs_show_all_values(self) -> bool:
         """Whether every change has a diff, so that the diffs can replace the list of `changes`."""
-        return all(change.diff for group in self.groups for change in group.significant_changes)
+        return all(
+            shared.change.diff for group in self.groups for shared in group.significant_changes
+        )
 
     # "About this plan" and the footer
 

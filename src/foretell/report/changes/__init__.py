@@ -1,6 +1,7 @@
 """Group and describe the changes of many targets (clusters, applications or Terraform stacks).
 
     change_groups.py    `group_by_changes` groups the targets that have equal changes
+    digests.py          identifies a change or a group across plans
     applications.py     `list_applications` regroups those changes by application
     sentences.py        `list_facts` describes the change of one object
     destinations.py     `Destinations` names where it happens, using `application_names.py`

@@ -154,11 +154,11 @@ class ApplicationChange:
 
 def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:
     """Return the group's changed objects, or else its other diffs, such as Helm values."""
-    significant = set(group.significant_shared_changes)
+    significant = set(group.significant_changes)
     objects = [shared for shared in group.changes if shared.change.is_object]
     return {
         shared: _Entry(shared.change, is_significant=shared in significant)
-        for shared in objects or group.significant_shared_changes
+        for shared in objects or group.significant_changes
     }
 
 

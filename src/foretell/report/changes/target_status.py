@@ -13,6 +13,9 @@ from foretell.model.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
+UNDEPLOYED = "Merged, not yet deployed"
+"""The label of changes that a pull request doesn't cause."""
+
 
 def is_blocked(rollup: TargetRollup) -> bool:
     """Return whether a rule blocks the target."""

@@ -265,7 +265,8 @@ def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
 
 def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
     change = original.change
-    has_one_namespace = all(variant.namespace == change.namespace for variant in original.variants)
+    variants = [variant.change for variant in original.variants.values()]
+    has_one_namespace = all(variant.namespace == change.namespace for variant in variants)
     takes_effect = change.is_applied and not change.is_kept
 
     parts = [change.title if has_one_namespace else change.short_title]
@@ -275,7 +276,7 @@ def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
         parts.append(PAST_TENSE.get(change.action, ""))
     if change.tags:
         parts.append(f"({', '.join(change.tags)})")
-    if any(variant.diff != change.diff for variant in original.variants):
+    if any(variant.diff != change.diff for variant in variants):
         parts.append("(context lines from one target)")
     return " ".join(filter(None, parts))
 

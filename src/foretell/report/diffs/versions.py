@@ -38,12 +38,14 @@ class CollapsedChange(NamedTuple):
         collapsed_lines: The number of lines with each bump in the removed hunks.
         shown_lines: The same for the hunks that only bump versions, but remain.
         changes_only_versions: Whether every hunk of the original change only bumps versions.
+        removed_hunks: The text of the removed hunks.
     """
 
     change: ResourceChange
     collapsed_lines: Counter[VersionBump]
     shown_lines: Counter[VersionBump]
     changes_only_versions: bool
+    removed_hunks: str = ""
 
 
 def collapse_version_bumps(change: ResourceChange, versions: NewVersions | None) -> CollapsedChange:
@@ -65,11 +67,13 @@ def collapse_version_bumps(change: ResourceChange, versions: NewVersions | None)
         shown_indexes = [0]  # keep one hunk as an example
 
     shown_lines = sum((bumps_by_hunk[index] for index in shown_indexes), Counter[VersionBump]())
+    removed_indexes = sorted(set(range(len(hunks))).difference(shown_indexes))
     return CollapsedChange(
         change=keep_hunks(change, (hunks[index] for index in shown_indexes)),
         collapsed_lines=sum(bumps_by_hunk, Counter[VersionBump]()) - shown_lines,
         shown_lines=shown_lines,
         changes_only_versions=all(bumps_by_hunk),
+        removed_hunks="".join(hunks[index].text for index in removed_indexes),
     )
 
 

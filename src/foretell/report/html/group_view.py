@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
-from foretell.model.rollup import TargetRollup, aggregate_has_changes
-from foretell.model.summary import ChangeKey, ChangeKeys, LineCounts
+from foretell.model.rollup import aggregate_has_changes
+from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.sentences import format_predicate, list_facts, name_object
@@ -126,20 +126,17 @@ class ObjectView:
     @cached_property
     def hunks(self) -> Hunks:
         """The diff, with version-only hunks collapsed unless the change is dangerous."""
-        hunks = list_hunks(self.change)
-        if not hunks or not self.change.is_object_update:
+        if not list_hunks(self.change) or not self.change.is_object_update:
             return Hunks(self.change.diff, collapsed={}, bumps_if_version_only=[])
 
         is_dangerous = rank_by_risk(self.change) <= DENIAL_RANK  # lower ranks are riskier
         shortened = collapse_version_bumps(self.change, None if is_dangerous else self.versions)
         visible_diff, _ = sort_hunks(shortened.change)
 
-        visible_hunks = {hunk.text for hunk in list_hunks(shortened.change)}
-        hidden_hunks = [hunk.text for hunk in hunks if hunk.text not in visible_hunks]
         collapsed = {}
-        if hidden_hunks:
+        if shortened.removed_hunks:
             caption = " ".join(describe_version_bumps(shortened.collapsed_lines))
-            collapsed[caption] = "".join(hidden_hunks)
+            collapsed[caption] = shortened.removed_hunks
 
         bumps = []
         if shortened.changes_only_versions:
@@ -173,42 +170,11 @@ def find_inline_diff(plan: TargetsView) -> GroupView | None:
 
 def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
     """Return a target's diffs, minor ones last."""
-    object_changes = _index_object_changes(target.rollup)
     objects = []
     for shared_change in target.group_row.group.changes:
-        if shared_change.key in object_changes:
-            change, kind = object_changes[shared_change.key]
-        else:
-            # Grouping creates the changes for diffs without objects, such as Helm values, and
-            # always sets their `result_kind`.
-            variants = zip(shared_change.targets, shared_change.variants, strict=True)
-            change = next(variant for rollup, variant in variants if rollup is target.rollup)
-            kind = change.result_kind
+        change, kind = shared_change.variants[target.id]
         objects.append(ObjectView(shared_change, change, get_kind_label(kind), plan.versions))
     return sorted(objects, key=lambda view: view.is_minor)
-
-
-class _ChangeWithKind(NamedTuple):
-    """An object's change, and the kind of the result that contains it.
-
-    `change.result_kind` is no substitute: the agent that planned the target may leave it empty.
-    """
-
-    change: ResourceChange
-    kind: str
-
-
-def _index_object_changes(rollup: TargetRollup) -> dict[ChangeKey, _ChangeWithKind]:
-    """Return a target's changed objects by their `SharedChange.key`."""
-    # Keys number equal changes, so this order must match the one in `group_by_changes`.
-    entries = [
-        _ChangeWithKind(change, result.kind)
-        for result in rollup.deciding_results
-        for change in result.resources
-    ]
-    keyed_changes = ChangeKeys().assign(entry.change for entry in entries)
-    keys = [key for key, _ in keyed_changes]
-    return dict(zip(keys, entries, strict=True))
 
 
 def _limit_preloading(views: Sequence[ObjectView]) -> None:

@@ -19,9 +19,9 @@ from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.result import KindChanges
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import LineCounts
-from foretell.report.changes.change_groups import UNDEPLOYED, ChangeGroup
+from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import is_blocked
+from foretell.report.changes.target_status import UNDEPLOYED, is_blocked
 from foretell.report.html.query import Query
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.cells import Cell

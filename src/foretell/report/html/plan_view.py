@@ -151,8 +151,8 @@ class TargetsView:
         search_text = shared_change.change.short_title.casefold()
         rows = (self.targets[rollup.target.id] for rollup in shared_change.targets)
         return {
-            row: change
-            for row, change in zip(rows, shared_change.variants, strict=True)
+            row: shared_change.variants[row.id].change
+            for row in rows
             if row.matches(query, search_text)
         }
 

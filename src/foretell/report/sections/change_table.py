@@ -58,8 +58,8 @@ def list_distinct_changes(
     for group in groups:
         if group.category is not TargetCategory.CHANGED:
             continue
-        for change, fact in group.facts:
-            if is_deleted_or_kept(change) or is_destructive(change):
+        for shared, fact in group.facts:
+            if is_deleted_or_kept(shared.change) or is_destructive(shared.change):
                 continue  # the alerts report these
             targets_by_fact[fact.subject, fact.predicate] += group.targets
             ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
