@@ -74,21 +74,18 @@ class DiffGroup:
 
 @dataclass(frozen=True)
 class _RankedChange:
-    """One object's change, both complete (`original`) and without version bumps (`collapsed`)."""
+    """One object's change, both in full and without the hunks that only repeat a new version."""
 
-    original: SharedChange
-    collapsed: CollapsedChange
+    shared: SharedChange
+    full_change: ResourceChange
+    without_bumps: CollapsedChange
     target_names: tuple[str, ...]
     rank: float
 
-    @property
-    def change(self) -> ResourceChange:
-        return self.original.change
-
     @cached_property
-    def content_key(self) -> tuple[str, ...]:
-        """A key that is equal for the same field changes, even in differently named containers."""
-        change = self.collapsed.change
+    def field_keys(self) -> tuple[str, ...]:
+        """A key per changed field. The same edit in containers `web` and `api` has equal keys."""
+        change = self.without_bumps.change
         if not change.fields:
             return (change.content_key,)
 
@@ -100,7 +97,7 @@ class _RankedChange:
 
     @cached_property
     def changed_paths(self) -> set[str]:
-        return {field.path for field in self.collapsed.change.fields}
+        return {field.path for field in self.without_bumps.change.fields}
 
 
 def group_diffs(
@@ -122,7 +119,7 @@ def group_diffs(
     ambiguous_titles = _find_ambiguous_titles(entries)
     ungrouped = [group[0] for group in groups[:_MAX_OUTLIER_CANDIDATES] if len(group) == 1]
     return [
-        _make_group(group, _format_title(group[0].original, ambiguous_titles), ungrouped)
+        _make_group(group, _format_title(group[0].shared, ambiguous_titles), ungrouped)
         for group in groups
     ]
 
@@ -130,31 +127,31 @@ def group_diffs(
 def _rank_changes(
     groups: Sequence[ChangeGroup], omitted: Container[SharedChange]
 ) -> Iterator[_RankedChange]:
-    """Yield each distinct change with its risk rank, and repeated version bumps collapsed."""
-    originals = [original for original in list_shared_changes(groups) if original.change.diff]
-    versions = find_new_versions(original.change for original in originals)
+    """Yield each distinct change with its risk rank, and repeated version bumps removed."""
+    with_diffs = [shared for shared in list_shared_changes(groups) if shared.change.diff]
+    versions = find_new_versions(shared.change for shared in with_diffs)
     unblocked_changes = set[SharedChange]()
     for group in groups:
         if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0]):
             unblocked_changes.update(group.changes)
 
-    for original in originals:
-        if original in omitted:
+    for shared in with_diffs:
+        if shared in omitted:
             continue
 
-        change = original.change
+        change = shared.change
         rank = rank_by_risk(change)
         # Dangerous changes and Terraform's plan text are shown in full.
-        can_collapse = change.is_object_update and rank > DENIAL_RANK and not change.plan_text
-        collapsed = collapse_version_bumps(change, versions if can_collapse else None)
+        show_all = not change.is_object_update or rank <= DENIAL_RANK or bool(change.plan_text)
+        without_bumps = collapse_version_bumps(change, None if show_all else versions)
 
         # If some targets pass, a change that only blocked targets get probably caused the denial.
-        may_cause_denial = original not in unblocked_changes and is_blocked(original.targets[0])
+        may_cause_denial = shared not in unblocked_changes and is_blocked(shared.targets[0])
         if may_cause_denial and unblocked_changes and rank < MINOR_RANK:
             rank = min(rank, DENIAL_RANK)
 
-        target_names = tuple(map(format_target_name, original.targets))
-        yield _RankedChange(original, collapsed, target_names, rank)
+        target_names = tuple(map(format_target_name, shared.targets))
+        yield _RankedChange(shared, change, without_bumps, target_names=target_names, rank=rank)
 
 
 def _group_similar_changes(
@@ -167,7 +164,7 @@ def _group_similar_changes(
 
     groups = []
     for similar in sorted(entries_by_key.values(), key=_rank_group):
-        changes_only_metadata = get_impact(similar[0].change) is Impact.METADATA
+        changes_only_metadata = get_impact(similar[0].full_change) is Impact.METADATA
         if is_brief or changes_only_metadata or len(similar) > _MAX_UNMERGED_DIFFS:
             groups.append(similar)
         else:
@@ -185,32 +182,33 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
 
     Only one diff per key is shown, so a key must cover each value that reviewers need (ADR 50).
     """
-    change = entry.change
-    if is_brief and change.is_object_update:
-        if change.plan_text:
-            return entry.rank, change.tags, _list_planned_lines(change)
-        if entry.rank < MINOR_RANK and change.fields:
-            return entry.rank, change.tags, entry.content_key
-    return entry.target_names, entry.rank, _make_similarity_key(entry)
+    change = entry.full_change
+    if not change.is_object_update:
+        return entry.shared  # unique, so an added or deleted object keeps its own diff
 
+    # In a brief report, equal edits share a diff across targets and kinds of objects.
+    risk = entry.rank, change.tags
+    if is_brief and change.plan_text:
+        return risk, _list_planned_lines(change)
+    if is_brief and entry.rank < MINOR_RANK and change.fields:
+        return risk, entry.field_keys
 
-def _make_similarity_key(entry: _RankedChange) -> Hashable:
-    """Return a key that is equal for objects that change in the same way."""
-    change = entry.change
-    if not change.is_object_update or not has_hunks(change.diff):
-        return entry.original  # unique, so it is never grouped
-
-    if entry.collapsed.changes_only_versions:
-        # Minor changes share a diff whatever their versions, because the note lists those.
-        is_minor = entry.rank >= MINOR_RANK and not any(list_image_changes(change))
-        return change.tags, frozenset(() if is_minor else entry.collapsed.shown_lines)
+    if not has_hunks(change.diff):
+        return entry.shared
 
     impact = get_impact(change)
-    if impact is Impact.SCHEMA and change.diff.count("\n") > _MAX_SCHEMA_LINES:
-        return change.tags, impact
-    if impact is Impact.METADATA:
-        return change.tags, entry.content_key
-    return change.tags, change.kind, entry.collapsed.change.content_key
+    content: Hashable
+    if entry.without_bumps.changes_only_versions:
+        # The versions may differ in a minor change, such as a label, because the note lists them.
+        is_minor = entry.rank >= MINOR_RANK and not any(list_image_changes(change))
+        content = frozenset(() if is_minor else entry.without_bumps.shown_lines)
+    elif impact is Impact.SCHEMA and change.diff.count("\n") > _MAX_SCHEMA_LINES:
+        content = impact  # everything may differ, so the note reads "cut for size"
+    elif impact is Impact.METADATA:
+        content = entry.field_keys  # kinds may differ: one new label on a Service and an Ingress
+    else:
+        content = change.kind, entry.without_bumps.change.content_key
+    return risk, entry.target_names, content
 
 
 def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
@@ -230,7 +228,7 @@ def _make_group(
     `ungrouped` are the changes that have their own diff. The most dangerous hunks come first.
     """
     first = entries[0]
-    change = first.collapsed.change
+    change = first.without_bumps.change
     impact = get_impact(change)
     is_helm_values = not change.is_object and impact is Impact.NONE
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
@@ -238,7 +236,9 @@ def _make_group(
     diff, hunk_ranks = sort_hunks(change) if change.is_object else (change.diff, [])
     if change.plan_text:
         # Terraform names every resource, and the note has room for only a few.
-        unnamed = dict.fromkeys(entry.change.name for entry in entries[1 + _MAX_LISTED_NAMES :])
+        unnamed = dict.fromkeys(
+            entry.full_change.name for entry in entries[1 + _MAX_LISTED_NAMES :]
+        )
         diff = change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed)
 
     # The first hunk gets the rank of the whole change, and no later hunk may outrank it.
@@ -250,7 +250,7 @@ def _make_group(
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=ranks,
         is_collapsed=is_collapsed,
-        changes=tuple(entry.original for entry in entries),
+        changes=tuple(entry.shared for entry in entries),
         is_helm_values=is_helm_values,
     )
 
@@ -259,13 +259,13 @@ def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
     """Return the object titles that occur with more than one API version."""
     api_versions: dict[str, set[str]] = {}
     for entry in entries:
-        api_versions.setdefault(entry.change.title, set()).add(entry.change.api_version)
+        api_versions.setdefault(entry.full_change.title, set()).add(entry.full_change.api_version)
     return {title for title, versions in api_versions.items() if len(versions) > 1}
 
 
-def _format_title(original: SharedChange, ambiguous_titles: set[str]) -> str:
-    change = original.change
-    variants = [variant.change for variant in original.variants.values()]
+def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
+    change = shared.change
+    variants = [variant.change for variant in shared.variants.values()]
     has_one_namespace = all(variant.namespace == change.namespace for variant in variants)
     takes_effect = change.is_applied and not change.is_kept
 
@@ -287,17 +287,17 @@ def _format_notes(
     """Yield sentences about the objects and version bumps that a group's diff omits."""
     first, *others = entries
     if others:
-        names = ", ".join(entry.change.short_title for entry in others[:_MAX_LISTED_NAMES])
+        names = ", ".join(entry.full_change.short_title for entry in others[:_MAX_LISTED_NAMES])
         ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
         count = format_count(len(others), "other object")
         yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
         yield from _describe_outliers(first, ungrouped)
 
-    lines_per_bump = Counter(first.collapsed.collapsed_lines)
+    lines_per_bump = Counter(first.without_bumps.collapsed_lines)
     for entry in others:
-        lines_per_bump.update(entry.collapsed.collapsed_lines)
-        if entry.collapsed.changes_only_versions:  # its remaining hunks aren't shown either
-            lines_per_bump.update(entry.collapsed.shown_lines)
+        lines_per_bump.update(entry.without_bumps.collapsed_lines)
+        if entry.without_bumps.changes_only_versions:  # its remaining hunks aren't shown either
+            lines_per_bump.update(entry.without_bumps.shown_lines)
     yield from describe_version_bumps(lines_per_bump)
 
 
@@ -306,14 +306,14 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
 
     The note names objects of the same kind that change the group's fields and other fields too.
     """
-    if first.collapsed.changes_only_versions or get_impact(first.change) is Impact.SCHEMA:
+    if first.without_bumps.changes_only_versions or get_impact(first.full_change) is Impact.SCHEMA:
         return
 
-    key = first.change.kind, Action.MODIFY, first.target_names
+    key = first.full_change.kind, Action.MODIFY, first.target_names
     paths_by_object = {
-        entry.change.short_title: entry.changed_paths
+        entry.full_change.short_title: entry.changed_paths
         for entry in ungrouped
-        if (entry.change.kind, entry.change.action, entry.target_names) == key
+        if (entry.full_change.kind, entry.full_change.action, entry.target_names) == key
     }
     if sentence := describe_outliers(first.changed_paths, paths_by_object):
         yield f"{sentence}."
@@ -321,9 +321,9 @@ def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange])
 
 def _describe_similarity(entries: Sequence[_RankedChange]) -> str:
     """Return the words that precede "in 4 other objects" in a note."""
-    if entries[0].collapsed.changes_only_versions:
+    if entries[0].without_bumps.changes_only_versions:
         return "Only versions change"
-    keys = {_list_planned_lines(entry.change) or entry.content_key for entry in entries}
-    if len(keys) > 1 and get_impact(entries[0].change) is Impact.SCHEMA:
+    keys = {_list_planned_lines(entry.full_change) or entry.field_keys for entry in entries}
+    if len(keys) > 1 and get_impact(entries[0].full_change) is Impact.SCHEMA:
         return "Other schema changes, cut for size,"
     return "The same"

@@ -19,6 +19,8 @@ _PREFIX_CHARS = 50
 """How much of its beginning a shortened line keeps."""
 _CONTEXT_CHARS = 40
 """How much a shortened line keeps on each side of the change."""
+_UNPAIRED = range(0)
+"""The changed range of a line that has no counterpart to compare with."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +31,7 @@ class DiffLine:
     """
 
     text: str
-    changed: range = range(0)
+    changed: range = _UNPAIRED
 
 
 def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLine], int]:
@@ -43,9 +45,17 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
     return [_shorten_line(line) for line in _highlight_changes(visible_lines)], omitted_count
 
 
-def list_diff_lines(diff: str) -> list[DiffLine]:
-    """Return all lines of a diff without its header. Long lines aren't shortened."""
+def format_full_diff_lines(diff: str) -> list[DiffLine]:
+    """Like `format_diff_lines`, but neither omit nor shorten any line."""
     return list(_highlight_changes(_split_lines_after_header(diff)))
+
+
+def shorten_lines(diff: str) -> str:
+    """Shorten long lines to their changed part, and keep the header and all other lines."""
+    lines = diff.split("\n")
+    if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
+        return diff
+    return "\n".join(_shorten_line(line).text for line in _highlight_changes(lines))
 
 
 def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
@@ -92,25 +102,17 @@ def _split_lines_after_header(diff: str) -> list[str]:
     return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
 
-def shorten_lines(diff: str) -> str:
-    """Return the diff with long lines shortened to their changed part."""
-    lines = diff.split("\n")
-    if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
-        return diff
-    return "\n".join(_shorten_line(line).text for line in _highlight_changes(lines))
-
-
 def _highlight_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
     """Yield each line of a diff with the range of characters that changed in it."""
     position = 0
     while position < len(lines):
         removed = _take_lines_with_sign(lines, position, "-")
         added = _take_lines_with_sign(lines, position + len(removed), "+")
-        yield from _highlight_block(removed, added)
-        position += len(removed) + len(added)
-        if not removed and not added:
-            yield DiffLine(lines[position])
-            position += 1
+        block = (
+            _highlight_block(removed, added) if removed or added else [DiffLine(lines[position])]
+        )
+        yield from block
+        position += len(block)
 
 
 def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
@@ -121,10 +123,10 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
     return lines[start:end]
 
 
-def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[DiffLine]:
-    """Yield the removed lines, then the added ones, each with its changed characters marked."""
-    old_ranges = [range(0)] * len(removed)
-    new_ranges = [range(0)] * len(added)
+def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> list[DiffLine]:
+    """Return the removed lines, then the added ones, each with its changed characters marked."""
+    old_ranges = [_UNPAIRED] * len(removed)
+    new_ranges = [_UNPAIRED] * len(added)
     if removed and added:
         old_texts = [line[1:] for line in removed]
         new_texts = [line[1:] for line in added]
@@ -136,8 +138,7 @@ def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> Iterator[D
                 f" {old_texts[old_index]}", f" {new_texts[new_index]}"
             )
 
-    yield from map(DiffLine, removed, old_ranges)
-    yield from map(DiffLine, added, new_ranges)
+    return [*map(DiffLine, removed, old_ranges), *map(DiffLine, added, new_ranges)]
 
 
 def _shorten_line(line: DiffLine) -> DiffLine:
@@ -155,10 +156,11 @@ def _shorten_line(line: DiffLine) -> DiffLine:
     start = max(changed.start - _CONTEXT_CHARS, 0)
     prefix = f"{text[:_PREFIX_CHARS]} … " if start > _PREFIX_CHARS else text[:start]
     stop = start + MAX_LINE_LENGTH - len(prefix)
-    if changed.stop:  # 0 if the line has no counterpart to compare with
+    if changed is not _UNPAIRED:  # not `!=`: all empty ranges are equal
         stop = min(stop, changed.stop + _CONTEXT_CHARS)
     suffix = " …" if stop < len(text) else ""
 
+    # All offsets so far refer to the original line. The highlight refers to the shortened one.
     removed_length = start - len(prefix)
     highlight = range(changed.start - removed_length, min(changed.stop, stop) - removed_length)
     return DiffLine(prefix + text[start:stop] + suffix, highlight)

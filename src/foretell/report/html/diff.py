@@ -15,7 +15,7 @@ from markupsafe import Markup
 from foretell.report.diffs.lines import (
     DiffLine,
     format_diff_lines,
-    list_diff_lines,
+    format_full_diff_lines,
     pair_changed_lines,
 )
 from foretell.text.invisible import escape_invisible
@@ -48,7 +48,7 @@ def render_diff(diff: str, *, is_split: bool = False, limit: int | None = None) 
     if limit:
         lines, omitted_count = format_diff_lines(diff, limit)
     else:
-        lines = list_diff_lines(diff)
+        lines = format_full_diff_lines(diff)
         omitted_count = 0
 
     numbered_lines = _number_lines(lines)
