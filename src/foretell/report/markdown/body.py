@@ -14,7 +14,7 @@ omitted parts. Limits and budgets are in characters.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup
@@ -22,7 +22,11 @@ from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
 from foretell.report.changes.destinations import Destinations
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, join_paragraphs
+from foretell.report.markdown.budget import (
+    PARAGRAPH_BREAK_LENGTH,
+    join_paragraphs,
+    measure_paragraphs,
+)
 from foretell.report.markdown.escape import escape_html, escape_inline
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table, join_target_names
@@ -55,19 +59,24 @@ def format_body(
         destinations: Names the clusters and environments in the alerts.
         footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
     """
-    longest_footer = describe_omitted_diffs(_count_max_diffs(targets)) + footer
-    budget = limit - len("\n\n".join([*introduction, *ending, longest_footer])) - len("\n")
+    # Each object can have a diff, and so can each result as a whole.
+    max_diffs = sum(len(result.resources) + 1 for rollup in targets for result in rollup.results)
+    longest_footer = describe_omitted_diffs(max_diffs) + footer
+    free_space = limit - len("\n\n".join([*introduction, *ending, longest_footer])) - len("\n")
 
     groups = group_by_changes(targets)
-    alerts = format_finding_lines(list_alerts(targets, destinations), budget // 2)
-    highlights = format_highlights(groups, budget // 4)
-    budget -= sum(len(text) + PARAGRAPH_BREAK_LENGTH for text in (alerts, highlights) if text)
+    alerts = format_finding_lines(list_alerts(targets, destinations), free_space // 2)
+    highlights = format_highlights(groups, free_space // 4)
+    table_budget = free_space - measure_paragraphs(*filter(None, (alerts, highlights)))
 
     diffs = [make_collapsible(group) for group in group_diffs(groups)]
     table = ""
     if groups:
-        reserved = min(sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT]), budget // 4)
-        table = format_target_table(targets, groups, budget - PARAGRAPH_BREAK_LENGTH, reserved)
+        first_diffs_length = sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT])
+        reserved = min(first_diffs_length, table_budget // 4)
+        table = format_target_table(
+            targets, groups, table_budget - PARAGRAPH_BREAK_LENGTH, reserved
+        )
     overview = join_paragraphs(*introduction, alerts, highlights, table, *ending)
 
     # Prefer a section per target, the layout of RFC 0004 (see docs/specification.md). In a large
@@ -81,11 +90,6 @@ def format_body(
     return abbreviate_plan_hashes(text)
 
 
-def _count_max_diffs(targets: Iterable[TargetRollup]) -> int:
-    """Estimate the most diffs that there can be: one per object, plus one per result."""
-    return sum(len(result.resources) + 1 for rollup in targets for result in rollup.results)
-
-
 def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str | None:
     """Return a collapsed section per target, or None if they are too many or too long."""
     if len(targets) > MANY_TARGETS:
@@ -96,7 +100,7 @@ def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str
     for rollup in targets:
         groups = group_diffs(group_by_changes([rollup]))
         if len(text) + sum(len(group.diff) for group in groups) > budget:
-            return None
+            return None  # only saves time: the exact length is checked at the end
         if not groups:
             continue
 

@@ -21,7 +21,11 @@ from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.comparison import list_object_diffs
-from foretell.report.markdown.budget import PARAGRAPH_BREAK_LENGTH, render_within_budget
+from foretell.report.markdown.budget import (
+    PARAGRAPH_BREAK_LENGTH,
+    measure_paragraphs,
+    render_within_budget,
+)
 from foretell.report.markdown.escape import escape_inline, to_single_line
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
 from foretell.report.markdown.table import join_target_names
@@ -29,6 +33,7 @@ from foretell.report.markdown.truncation import format_truncated_diff
 from foretell.text.wording import format_count
 
 _OMISSION_NOTE_LENGTH = len("# … 1,000,000 more lines\n")
+_FENCE_LENGTH = len("```diff\n```")
 
 
 def format_target_text(rollup: TargetRollup, limit: int) -> str:
@@ -128,19 +133,18 @@ class _AgentSection:
 
 def _measure_result(result: ResultState) -> int:
     """Return the number of characters that a result needs as Markdown."""
-    return (
-        len(_format_result_heading(result))
-        + len(result.diff or _explain_missing_diff(result))
-        + len("\n\n```diff\n\n```\n\n")
-    )
+    body = result.diff or _explain_missing_diff(result)
+    return measure_paragraphs(_format_result_heading(result), body) + len("\n") + _FENCE_LENGTH
 
 
 def _format_result(result: ResultState, budget: int) -> str:
     """Return a result's heading and diff in `budget` characters, or "" if they don't fit."""
     heading = _format_result_heading(result)
     body_budget = budget - len(heading) - PARAGRAPH_BREAK_LENGTH
-    diff = _join_object_diffs(result, body_budget) if _has_counted_diff(result) else None
-    body = format_truncated_diff(diff, body_budget) if diff else _explain_missing_diff(result)
+    if _has_counted_diff(result):
+        body = _format_diff(result, body_budget)
+    else:
+        body = _explain_missing_diff(result)
     return f"{heading}\n\n{body}" if body and len(body) <= body_budget else ""
 
 
@@ -160,21 +164,17 @@ def _explain_missing_diff(result: ResultState) -> str:
     return "No changes" if result.has_changes is False else "Unknown"
 
 
-def _join_object_diffs(result: ResultState, budget: int) -> str | None:
-    """Return the diffs of a result's objects, the most dangerous first, shortened to `budget`.
-
-    In two cases the text isn't shortened, and the caller must cut it: if not even one hunk fits,
-    and if the result has no unified diffs, as with a Terraform plan.
-    """
-    is_unified = (result.diff or "").startswith("--- ")
-    if not is_unified or not any(change.diff for change in result.resources):
-        return result.diff
+def _format_diff(result: ResultState, budget: int) -> str:
+    """Return a code block with the most dangerous hunks that fit in `budget`."""
+    raw_diff = result.diff or ""
+    if not raw_diff.startswith("--- ") or not any(change.diff for change in result.resources):
+        return format_truncated_diff(raw_diff, budget)  # a Terraform plan has no hunks to rank
 
     groups = list_object_diffs(result.resources)
     notes = [f"# {to_single_line(group.note)}\n" if group.note else "" for group in groups]
     full_diff = "".join(group.diff + note for group, note in zip(groups, notes, strict=True))
-    if len(full_diff) + len("```diff\n```") <= budget:
-        return full_diff
+    if len(full_diff) + _FENCE_LENGTH <= budget:
+        return format_truncated_diff(full_diff, budget)
 
     ranked_diffs = (
         RankedDiff(group.diff, group.ranks, markup_length=len(note) + _OMISSION_NOTE_LENGTH)
@@ -187,9 +187,10 @@ def _join_object_diffs(result: ResultState, budget: int) -> str | None:
         for excerpt, note in zip(excerpts, notes, strict=False)
         if excerpt.text
     ]
-    if not shown_diffs:
-        return full_diff
-    return "".join(shown_diffs) + _format_omission(len(groups) - len(shown_diffs), "more diff")
+    if not shown_diffs:  # no hunk fits, but its first lines may
+        return format_truncated_diff(full_diff, budget)
+    omission = _format_omission(len(groups) - len(shown_diffs), "more diff")
+    return format_truncated_diff("".join(shown_diffs) + omission, budget)
 
 
 def _format_omission(count: int, noun: str) -> str:

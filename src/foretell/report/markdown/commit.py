@@ -21,7 +21,11 @@ from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Severity
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.layout import MAX_ITEMS, ReportLayout
-from foretell.report.markdown.budget import join_lines_within_limit, join_paragraphs
+from foretell.report.markdown.budget import (
+    join_lines_within_limit,
+    join_paragraphs,
+    measure_paragraphs,
+)
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import escape_inline, format_code, format_code_block
 from foretell.report.markdown.findings import (
@@ -63,18 +67,19 @@ def format_commit_comment(
     ending = f"\n{format_ending(layout, limit // 16)}\n"
     if steps := format_next_steps(next_steps, limit // 8):
         ending = f"\n{steps}\n{ending}"
-    budget = limit - len(approvals) - len(ending)
+    body_budget = limit - len(approvals) - len(ending)
 
     open_diffs = format_open_diffs(layout.diffs)
-    if open_diffs and len(open_diffs) <= budget // 8:
+    if open_diffs and len(open_diffs) <= body_budget // 8:
         collapsed_diffs = [group for group in layout.diffs if group.is_collapsed]
     else:
         open_diffs = ""
         collapsed_diffs = layout.diffs
 
     headline = f"### Foretell: {format_text(layout.headline.text)}"
-    overview = format_overview(layout, (budget - len(headline)) * 3 // 4, open_diffs)
-    body = append_diffs(join_paragraphs(headline, overview), collapsed_diffs, budget, footer)
+    overview_budget = (body_budget - len(headline)) * 3 // 4  # the rest is for collapsed diffs
+    overview = format_overview(layout, overview_budget, open_diffs)
+    body = append_diffs(join_paragraphs(headline, overview), collapsed_diffs, body_budget, footer)
     # Only the approvals may have full plan hashes. One in a diff or message could be forged.
     return abbreviate_plan_hashes(body + ending) + approvals
 
@@ -85,28 +90,37 @@ def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> 
     Alerts may use most of the budget. Each later paragraph is omitted if it doesn't fit, except for
     `open_diffs`, because the report has no other copy of them.
     """
-    paragraphs = [format_finding_lines(layout.alerts, budget * 5 // 6, layout.report.files_url)]
-
-    def append_if_fits(paragraph: str) -> None:
-        if len("\n\n".join([*paragraphs, paragraph, open_diffs])) <= budget:
-            paragraphs.append(paragraph)
+    alerts_budget = budget * 5 // 6
+    changes_budget = budget // 6
+    list_budget = budget // 12
 
     # A list of changes would only repeat the open diffs. A table adds which cluster gets which.
     diffs_show_everything = bool(open_diffs) and layout.diffs_show_all_values
     lists_changes = layout.has_table or not diffs_show_everything
     effects = layout.list_effects(lists_changes=lists_changes)
-    append_if_fits(" ".join(map(format_text, effects)))
-    append_if_fits(_format_changes(layout, budget // 6) if lists_changes else "")
-    paragraphs.append(open_diffs)
+    above_diffs = [
+        " ".join(map(format_text, effects)),
+        _format_changes(layout, changes_budget) if lists_changes else "",
+    ]
+    below_diffs = [
+        _format_deleted_objects(layout, list_budget),
+        format_folded_list("Where exactly", layout.list_counted_destinations(), list_budget),
+        format_finding_lines(layout.undeployed_notes, list_budget),
+        _format_page_links(layout.report),
+    ]
 
-    list_budget = budget // 12
-    append_if_fits(_format_deleted_objects(layout, list_budget))
-    append_if_fits(
-        format_folded_list("Where exactly", layout.list_counted_destinations(), list_budget)
-    )
-    append_if_fits(format_finding_lines(layout.undeployed_notes, list_budget))
-    append_if_fits(_format_page_links(layout.report))
-    return join_paragraphs(*paragraphs)
+    alerts = format_finding_lines(layout.alerts, alerts_budget, layout.report.files_url)
+    limit = budget - measure_paragraphs(open_diffs)
+    paragraphs = _extend_within_limit([alerts], above_diffs, limit)
+    return join_paragraphs(*_extend_within_limit([*paragraphs, open_diffs], below_diffs, limit))
+
+
+def _extend_within_limit(required: list[str], optional: list[str], limit: int) -> list[str]:
+    paragraphs = list(required)
+    for paragraph in optional:
+        if len("\n\n".join([*paragraphs, paragraph])) <= limit:
+            paragraphs.append(paragraph)
+    return paragraphs
 
 
 def _format_changes(layout: ReportLayout, budget: int) -> str:
@@ -163,19 +177,19 @@ def format_ending(layout: ReportLayout, budget: int) -> str:
 
     `budget` applies to each of the first two separately.
     """
-    about = format_about(layout.list_preexisting_facts(), budget)
+    facts = layout.list_preexisting_facts()
+    about = format_about(facts, budget)
     small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
     suggestions = layout.report.suggestions
     if not suggestions:
         return about + small_print
 
-    closing = "</details>\n\n"
+    settings = _format_suggestions(suggestions, budget)
     if about and not suggestions.is_needed:
         # Optional settings only remove notes, so they go inside "About this plan".
-        opening = about.removesuffix(closing)
-    else:
-        opening = f"{about}<details>\n<summary>Suggested settings</summary>\n\n"
-    return f"{opening}{_format_suggestions(suggestions, budget)}\n\n{closing}{small_print}"
+        return format_about(facts, budget, appendix=settings) + small_print
+    opening = "<details>\n<summary>Suggested settings</summary>"
+    return about + join_paragraphs(opening, settings, "</details>", small_print)
 
 
 def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:

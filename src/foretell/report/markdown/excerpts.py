@@ -13,7 +13,7 @@ at all. All lengths and budgets are in characters.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from foretell.model.impact import MINOR_RANK
@@ -21,8 +21,12 @@ from foretell.report.diffs.lines import shorten_lines, truncate_diff_lines
 from foretell.report.markdown.budget import compute_fair_share
 from foretell.text.diff.hunks import has_hunks, split_hunks
 
-_TRUNCATION_THRESHOLD = 4_000
+_MAX_UNCUT_HUNK_LENGTH = 4_000
 """A hunk of a modified object is never cut if it has at most this many characters."""
+_MAX_VERBATIM_DIFF_LENGTH = 4_000
+"""In a longer diff, long lines are shortened to their changed part."""
+_CUT_HUNK_ESTIMATE = _MAX_UNCUT_HUNK_LENGTH // 2
+"""A low estimate of the length of a modified object's hunk after it is cut."""
 _MIN_OBJECT_LENGTH = 200
 """The minimum number of characters shown of an added or deleted object."""
 _ELLIPSIS = "# …\n"
@@ -41,29 +45,17 @@ class RankedDiff(NamedTuple):
     markup_length: int
 
 
-@dataclass
-class Excerpt:
-    """The visible part of a diff, and the number of omitted lines."""
+class Excerpt(NamedTuple):
+    """The visible part of a diff or hunk, which is "" if nothing fits."""
 
-    header: str
+    text: str
     omitted_lines: int
-    hunks: list[str] = field(default_factory=list)
-
-    @property
-    def text(self) -> str:
-        """Return the shortened diff, or "" if no hunk fits."""
-        # A final ellipsis is redundant, because callers append the number of omitted lines.
-        return self.header + "".join(self.hunks).removesuffix(_ELLIPSIS) if self.hunks else ""
 
 
 class _Hunk(NamedTuple):
-    """One hunk, and the excerpt that it's added to if it fits.
+    """One hunk. Only a diff's first hunk has a `markup_length`, which includes the header."""
 
-    For the first hunk of a diff, `markup_length` is the length of the diff's header and of the
-    markup around the diff. For later hunks, it's 0.
-    """
-
-    excerpt: Excerpt
+    diff_index: int
     rank: float
     text: str
     markup_length: int = 0
@@ -78,7 +70,7 @@ class _Hunk(NamedTuple):
         """Return a low estimate of the characters that the hunk needs, including its markup."""
         if self.is_whole_object:
             return self.markup_length
-        return self.markup_length + min(len(self.text), _TRUNCATION_THRESHOLD // 2)
+        return self.markup_length + min(len(self.text), _CUT_HUNK_ESTIMATE)
 
 
 def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
@@ -87,76 +79,76 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     Pass the most dangerous diff first. The excerpts have the same order, but there may be fewer of
     them: iteration stops as soon as no further diff can fit.
     """
-    excerpts: list[Excerpt] = []
+    headers: list[str] = []
     hunks: list[_Hunk] = []
     min_total_length = 0
-    for diff, ranks, markup_length in diffs:
+    for diff_index, (diff, ranks, markup_length) in enumerate(diffs):
         if min_total_length > budget:
             break
-        header, bodies = _split_diff(diff)
-        excerpt = Excerpt(header, omitted_lines=sum(body.count("\n") for body in bodies))
-        excerpts.append(excerpt)
+        header, texts = _split_diff(diff)
+        headers.append(header)
 
-        first_hunk = _Hunk(excerpt, ranks[0], bodies[0], markup_length + len(header))
+        first_hunk = _Hunk(diff_index, ranks[0], texts[0], markup_length + len(header))
         min_total_length += first_hunk.estimate_min_length()
         hunks.append(first_hunk)
-        for index, body in enumerate(bodies[1:], start=1):
+        for index, text in enumerate(texts[1:], start=1):
             rank = ranks[index] if index < len(ranks) else ranks[-1]
-            hunks.append(_Hunk(excerpt, rank, body))
+            hunks.append(_Hunk(diff_index, rank, text))
 
-    # Use two passes, so that no important hunk is cut to make room for a minor one.
     hunks.sort(key=lambda hunk: hunk.rank)
-    unused_budget = _fill_excerpts([hunk for hunk in hunks if hunk.rank < MINOR_RANK], budget)
-    _fill_excerpts([hunk for hunk in hunks if hunk.rank >= MINOR_RANK], unused_budget)
-    return excerpts
+    parts_by_diff: list[list[Excerpt]] = [[] for _ in headers]
+    for hunk, excerpt in zip_longest(hunks, _fit_hunks(hunks, budget)):
+        parts_by_diff[hunk.diff_index].append(excerpt or Excerpt("", hunk.text.count("\n")))
+    return list(map(_join_hunks, headers, parts_by_diff))
+
+
+def _join_hunks(header: str, hunks: Sequence[Excerpt]) -> Excerpt:
+    body = "".join(hunk.text for hunk in hunks)
+    # A final ellipsis is redundant, because callers append the number of omitted lines.
+    text = header + body.removesuffix(_ELLIPSIS) if body else ""
+    return Excerpt(text, sum(hunk.omitted_lines for hunk in hunks))
 
 
 def _split_diff(diff: str) -> tuple[str, list[str]]:
     """Return the header and the hunks. Text that isn't a unified diff counts as one hunk."""
-    if len(diff) > _TRUNCATION_THRESHOLD:
+    if len(diff) > _MAX_VERBATIM_DIFF_LENGTH:
         diff = shorten_lines(diff)
     diff = diff.removesuffix("\n") + "\n"
     is_unified = diff.startswith("--- ") and has_hunks(diff)
     return split_hunks(diff) if is_unified else ("", [diff])
 
 
-def _fill_excerpts(hunks: Sequence[_Hunk], budget: int) -> int:
-    """Append each hunk to the excerpt of its diff, and return the unused budget.
-
-    If a hunk doesn't fit, stop and return 0, so that no less dangerous hunk is shown in its place.
-    """
-    for hunk, max_length in zip(hunks, _compute_max_lengths(hunks, budget), strict=True):
-        budget -= hunk.markup_length
-        limit = min(max_length, budget)
-        if len(hunk.text) <= limit:
-            text = hunk.text
-            line_count = text.count("\n")
-        elif hunk.is_whole_object or len(hunk.text) > _TRUNCATION_THRESHOLD:
-            lines = _take_first_lines(hunk.text, limit - len(_ELLIPSIS))
-            if len(lines) < 2:  # nothing fits below the `@@` line
-                return 0
-            text = "\n".join([*lines, _ELLIPSIS])
-            line_count = len(lines)
-        else:
-            return 0
-
-        hunk.excerpt.hunks.append(text)
-        hunk.excerpt.omitted_lines -= line_count
-        budget -= len(text)
-    return budget
+def _fit_hunks(ranked_hunks: Sequence[_Hunk], budget: int) -> Iterator[Excerpt]:
+    """Yield the hunks until one doesn't fit, so that no less dangerous one takes its place."""
+    # Minor hunks share only the leftover budget, so that no important hunk is cut for them.
+    for _, tier in groupby(ranked_hunks, key=lambda hunk: hunk.rank >= MINOR_RANK):
+        hunks = list(tier)
+        for hunk, max_length in zip(hunks, _compute_max_lengths(hunks, budget), strict=True):
+            excerpt = _cut_hunk(hunk, min(max_length, budget - hunk.markup_length))
+            if excerpt is None:
+                return
+            budget -= hunk.markup_length + len(excerpt.text)
+            yield excerpt
 
 
-def _take_first_lines(hunk_text: str, budget: int) -> list[str]:
-    """Return the first lines of a hunk that fit in `budget` characters."""
-    text = hunk_text.removesuffix("\n")
-    lines = text.split("\n")
-    count = text[: max(budget, 0)].count("\n")
-    # `truncate_diff_lines` may swap `-` lines for longer `+` lines. Then retry with fewer lines.
-    while visible_lines := truncate_diff_lines(lines, count):
-        if len("\n".join(visible_lines)) < budget:
-            break
-        count = count * 3 // 4
-    return visible_lines
+def _cut_hunk(hunk: _Hunk, limit: int) -> Excerpt | None:
+    """Return the hunk or its first lines in `limit` characters, or None if it must be omitted."""
+    if len(hunk.text) <= limit:
+        return Excerpt(hunk.text, omitted_lines=0)
+    if not hunk.is_whole_object and len(hunk.text) <= _MAX_UNCUT_HUNK_LENGTH:
+        return None
+
+    lines = hunk.text.removesuffix("\n").split("\n")
+    line_count = hunk.text[: max(limit - len(_ELLIPSIS), 0)].count("\n")
+    while True:
+        visible_lines = truncate_diff_lines(lines, line_count)
+        if len(visible_lines) < 2:  # nothing fits below the `@@` line
+            return None
+        text = "\n".join([*visible_lines, _ELLIPSIS])
+        if len(text) <= limit:
+            return Excerpt(text, omitted_lines=len(lines) - len(visible_lines))
+        # `truncate_diff_lines` has swapped `-` lines for longer `+` lines.
+        line_count = line_count * 3 // 4
 
 
 def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
@@ -164,15 +156,16 @@ def _compute_max_lengths(hunks: Sequence[_Hunk], budget: int) -> Iterator[int]:
 
     Hunks of modified objects get their space first, so that many deletions can't displace an
     update. Added and deleted objects share the rest, or a quarter of `budget` if that is more.
+    With a budget of 6,000, an update of 3,000 is shown in full, and ten deletions get 300 each.
     """
     modified_lengths = [len(hunk.text) for hunk in hunks if not hunk.is_whole_object]
     whole_object_lengths = [len(hunk.text) for hunk in hunks if hunk.is_whole_object]
-    available = budget - sum(hunk.markup_length for hunk in hunks)
+    text_budget = budget - sum(hunk.markup_length for hunk in hunks)
 
-    fair_share = compute_fair_share(modified_lengths + whole_object_lengths, available)
-    modified_limit = max(fair_share, _TRUNCATION_THRESHOLD)
-    available -= sum(min(length, modified_limit) for length in modified_lengths)
-    whole_object_limit = compute_fair_share(whole_object_lengths, max(available, budget // 4))
+    fair_share = compute_fair_share(modified_lengths + whole_object_lengths, text_budget)
+    modified_limit = max(fair_share, _MAX_UNCUT_HUNK_LENGTH)
+    leftover = text_budget - sum(min(length, modified_limit) for length in modified_lengths)
+    whole_object_limit = compute_fair_share(whole_object_lengths, max(leftover, budget // 4))
 
     for hunk in hunks:
         if hunk.is_whole_object:

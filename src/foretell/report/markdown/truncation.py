@@ -78,25 +78,23 @@ def append_diffs_within_limit(
     if is_grouped:
         budget -= measure_paragraphs(group_start, group_end)
 
-    def assemble(blocks: list[str], notes: list[str]) -> str:
-        if is_grouped and blocks:
-            blocks = [group_start, *blocks, group_end]
-        # The notes stay outside the group, so that they're visible while it's collapsed.
-        return "\n\n".join([header, *blocks, *notes]) + "\n"
-
+    notes = []
     diff_length = sum(len(section.diff) for section in sections)  # much faster than `measure`
     if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
-        return assemble([format_collapsible(section) for section in sections], notes=[])
+        blocks = [format_collapsible(section) for section in sections]
+    else:
+        longest_note = describe_omitted_diffs(len(sections))
+        blocks = _format_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
+        if omitted_count := len(sections) - len(blocks):
+            notes.append(describe_omitted_diffs(omitted_count))
+        if footer:
+            notes.append(footer)
 
-    longest_note = describe_omitted_diffs(len(sections))
-    blocks = _format_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
-    notes = []
-    if omitted_count := len(sections) - len(blocks):
-        notes.append(describe_omitted_diffs(omitted_count))
-    if footer:
-        notes.append(footer)
+    # The notes stay outside the group, so that they're visible while it's collapsed.
+    if is_grouped and blocks:
+        blocks = [group_start, *blocks, group_end]
     # This cuts the text only if the header and the notes alone exceed the limit.
-    return truncate_lines(assemble(blocks, notes), limit)
+    return truncate_lines("\n\n".join([header, *blocks, *notes]) + "\n", limit)
 
 
 def _format_excerpts(sections: Sequence[CollapsibleDiff], budget: int) -> list[str]:
