@@ -7,24 +7,24 @@
     diffs           ...
     format_footer   Blocked · 70c5f16
 
-`sections/` writes the parts. This module makes sure that each fact appears in only one of them: a
-deleted object, for example, has an alert, but neither a row nor a diff (ADR 47).
+`sections/` writes the parts. This module combines them so that nothing is reported twice (ADR 47):
+
+    a removed application    the headline, or else an alert
+    a deleted object         an alert, but neither a row in `changes` nor a diff
+    a restart                the object's row, or else a sentence in `list_effects`
+    a new version label      counted in `list_effects`, without a diff
 
 A *target* is one planned cluster, application or Terraform stack, and a `TargetRollup` holds its
 results. Its *destination* is the cluster or environment by which the report refers to it.
 """
 
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
 
 from foretell.model.commit import CommitReport
-from foretell.model.finding import Severity
 from foretell.model.impact import is_destructive
-from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.summary_text import describe_changes
 from foretell.report.changes.applications import list_applications
 from foretell.report.changes.change_groups import (
     SharedChange,
@@ -33,29 +33,27 @@ from foretell.report.changes.change_groups import (
 )
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import quote_name
-from foretell.report.changes.sentences import (
-    format_update,
-    name_objects,
-)
-from foretell.report.changes.target_status import describe_inputs
+from foretell.report.changes.sentences import format_update, name_objects
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.baselines import describe_baselines
 from foretell.report.sections.change_table import ChangeAndDestination, list_distinct_changes
+from foretell.report.sections.commit_alerts import (
+    limit_items,
+    list_missing_results,
+    list_removals,
+    name_destinations_once,
+)
 from foretell.report.sections.commit_diffs import (
     changes_only_version_labels,
-    format_diff_title,
     is_redundant_deployer_diff,
+    title_diffs,
 )
 from foretell.report.sections.deletions import is_deleted_or_kept, loses_data
 from foretell.report.sections.effects import describe_restarts, explain_no_changes
 from foretell.report.sections.files import list_commit_notices
-from foretell.report.sections.findings import (
-    RESTARTS,
-    FindingLine,
-    sort_lines,
-)
+from foretell.report.sections.findings import RESTARTS, FindingLine, sort_lines
 from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
 from foretell.report.sections.preexisting import list_preexisting_facts
@@ -105,49 +103,13 @@ class ReportLayout:
         lines = list_alerts(self.targets, self.destinations, self.report.files, self._removed_names)
         # `list_effects` and `changes` report the restarts.
         lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
-        lines += self._list_missing_results()
-        lines += self._list_removals()
-        lines += map(_limit_items, list_commit_notices(self.report))
-        return self._name_destinations_once(sort_lines(lines))
-
-    def _list_missing_results(self) -> Iterator[FindingLine]:
-        """Yield a line for targets that are unfinished, or unknown without any explanation."""
-        for group in self.groups:
-            first = group.targets[0]
-            has_message = any(agent.invocation.message for agent in first.agents)
-            is_unexplained = first.has_changes is None and not (has_message or first.diagnostics)
-            if is_unexplained or not first.settled:
-                yield FindingLine(
-                    severity=Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE,
-                    label=describe_changes(first),
-                    text=f" on {self.destinations.describe(group.targets)}",
-                    note=describe_inputs(first),
-                )
-
-    def _list_removals(self) -> Iterator[FindingLine]:
-        """Yield the removed applications, if a more urgent problem has taken the headline."""
-        for application in self._applications:
-            if application.is_removed and not self.headline.names_removal:
-                where = self.destinations.locate(application.targets, preposition="from")
-                text = f"{where}: {quote_name(application.name)}"
-                yield FindingLine(Severity.BREAKS, "Removed", text)
-
-    def _name_destinations_once(self, lines: list[FindingLine]) -> list[FindingLine]:
-        """Remove the repeats of " on dev and prod" if each alert applies to all changed targets."""
-        everywhere = self.destinations.locate(self._changed_targets)
-        if not everywhere or len(self.destinations.list_names(self._changed_targets)) <= 1:
-            return lines
-
-        located = [line for line in lines if line.text.startswith(" on ")]
-        if not all(line.text.startswith(f"{everywhere}:") for line in located):
-            return lines
-
-        # The first mention stays. It's either in the headline or in the first alert.
-        repeats = set(located if everywhere == self.headline.destination else located[1:])
-        return [
-            line._replace(text=line.text.removeprefix(everywhere)) if line in repeats else line
-            for line in lines
-        ]
+        lines += list_missing_results(self.groups, self.destinations)
+        if not self.headline.names_removal:  # a more urgent problem has taken the headline
+            lines += list_removals(self._applications, self.destinations)
+        lines += (limit_items(line, MAX_ITEMS) for line in list_commit_notices(self.report))
+        return name_destinations_once(
+            sort_lines(lines), self.headline, self._changed_targets, self.destinations
+        )
 
     def list_deleted_with_application(self) -> list[str]:
         """Return the objects of the removed applications that no alert names."""
@@ -190,8 +152,10 @@ class ReportLayout:
 
         sentences = []
         where = self.destinations.locate(self._changed_targets)
-        if self.changes and where and not self._already_names_destinations():
-            sentences.append(f"The changes below are{where}.")
+        if self.changes and where and not self.has_table:
+            everywhere = self.destinations.describe(self._changed_targets)
+            if self.headline.destination != everywhere:
+                sentences.append(f"The changes below are{where}.")
 
         sentences += describe_restarts(
             self.targets,
@@ -200,33 +164,24 @@ class ReportLayout:
             name_destinations=self.has_table,
             limit=MAX_ITEMS,
         )
-
-        if charts := self._list_charts_not_in_headline():
-            subject = "charts are" if len(charts) > 1 else "chart is"
-            sentences.append(f"The new {subject} {join_with_and(charts)}.")
-
-        relabeled = {shared.change.short_title for shared in self._version_label_changes}
-        if relabeled:
-            objects = format_count(len(relabeled), "other object" if self.changes else "object")
-            sentences.append(f"In {objects}, only version labels change.")
+        sentences += self._describe_version_updates()
         return sentences
 
-    def _already_names_destinations(self) -> bool:
-        """Return whether the table or the headline names all destinations that change."""
-        phrases = (
-            self.destinations.locate(self._changed_targets, preposition=preposition)
-            for preposition in ("on", "to", "from")
-        )
-        return self.has_table or self.headline.destination in phrases
-
-    def _list_charts_not_in_headline(self) -> list[str]:
-        charts = (
+    def _describe_version_updates(self) -> Iterator[str]:
+        """Name the new charts that the headline omits, and count the relabeled objects."""
+        updates = (
             format_update(update)
             for application in self._applications
             for update in application.charts
             if update.new != self.headline.new_value
         )
-        return list(dict.fromkeys(charts))[:MAX_ITEMS]
+        if charts := list(dict.fromkeys(updates))[:MAX_ITEMS]:
+            subject = "charts are" if len(charts) > 1 else "chart is"
+            yield f"The new {subject} {join_with_and(charts)}."
+
+        if relabeled := {shared.change.short_title for shared in self._version_label_changes}:
+            objects = format_count(len(relabeled), "other object" if self.changes else "object")
+            yield f"In {objects}, only version labels change."
 
     def list_counted_destinations(self) -> list[str]:
         """Spell out each count in the headline or the table: "4 of 9 clusters: a, b, c, d"."""
@@ -252,15 +207,11 @@ class ReportLayout:
         omitted = deletions | self._version_label_changes
         groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
 
-        titles = [format_diff_title(group) for group in groups]
-        title_counts = Counter(titles)
-        always_name_destinations = len(groups) > MAX_ITEMS and self.has_table
+        always_locate = len(groups) > MAX_ITEMS and self.has_table
+        titles = title_diffs(groups, self.destinations, always_locate=always_locate)
 
         diffs = []
         for group, title in zip(groups, titles, strict=True):
-            if title_counts[title] > 1 or always_name_destinations:
-                targets = [rollup for shared in group.changes for rollup in shared.targets]
-                title += self.destinations.locate_object(targets).replace("`", "")
             is_collapsed = group.is_collapsed or is_redundant_deployer_diff(group, self._versions)
             diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
         return [*diffs, *list_undeployed_diffs(self.undeployed)]
@@ -295,9 +246,3 @@ class ReportLayout:
     def format_footer(self) -> str:
         """Return the report's last line, with the risk and the compared revisions."""
         return write_footer(self.report, self.targets, self.destinations, self.baselines)
-
-
-def _limit_items(line: FindingLine) -> FindingLine:
-    if len(line.items) <= MAX_ITEMS:
-        return line
-    return line._replace(items=(*line.items[:MAX_ITEMS], f"and {len(line.items) - MAX_ITEMS} more"))

@@ -1,11 +1,12 @@
-"""Check whether a target is blocked, or its result is unknown.
+"""Check whether a target is blocked, breaks something, or has an unknown result.
 
 A target is one cluster, application or Terraform stack in a plan. Its `TargetRollup` combines all
 of its results, findings and policy verdicts.
 """
 
 from foretell.model import diagnostic
-from foretell.model.finding import Check
+from foretell.model.change import ResourceChange
+from foretell.model.finding import Check, Severity
 from foretell.model.invocation import Status
 from foretell.model.result import UNRENDERED
 from foretell.model.rollup import TargetRollup
@@ -59,3 +60,34 @@ def describe_inputs(rollup: TargetRollup) -> str:
         return ""
     paths = rollup.changed_files
     return f"changed: {join_names(sorted(paths), limit=1)}" if paths else ""
+
+
+def is_failing(rollup: TargetRollup) -> bool:
+    """Return whether a finding blocks the target."""
+    return any(verdict.is_finding and verdict.blocks for verdict in rollup.verdicts)
+
+
+def is_breaking(rollup: TargetRollup) -> bool:
+    """Return whether the target's changes break something."""
+    return any(finding.severity is Severity.BREAKS for finding in rollup.findings)
+
+
+def changes_immutable_field(rollup: TargetRollup) -> bool:
+    """Return whether the target updates an immutable field, and no finding reports that."""
+    return bool(list_unexplained_refusals(rollup))
+
+
+def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
+    """Return the updates of immutable fields that no finding already reports.
+
+    A finding takes precedence, because it's more precise: a Job, for example, may be gone before
+    the update is applied.
+    """
+    explained = {
+        finding.object
+        for finding in rollup.findings
+        if finding.severity is Severity.FAILS or finding.check == Check.IMMUTABLE_FIELD
+    }
+    return [
+        change for change in rollup.resources if change.is_refused and change.title not in explained
+    ]

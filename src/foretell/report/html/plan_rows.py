@@ -21,11 +21,16 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import LineCounts
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import UNDEPLOYED, is_blocked
+from foretell.report.changes.target_status import (
+    UNDEPLOYED,
+    changes_immutable_field,
+    is_blocked,
+    is_breaking,
+)
 from foretell.report.html.query import Query
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.cells import Cell
-from foretell.report.sections.findings import FindingLine, changes_immutable_field, is_breaking
+from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.report.sections.object_table import ChangeRow
 from foretell.report.sections.preexisting import list_preexisting_facts

@@ -25,6 +25,7 @@ from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes, describe_unaffected, format_summary_line
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.target_status import is_breaking, is_failing
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import Annotation, make_annotations
 from foretell.report.markdown.budget import join_paragraphs
@@ -34,7 +35,6 @@ from foretell.report.markdown.escape import escape_inline, to_single_line, trunc
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table
 from foretell.report.sections.alerts import list_alerts
-from foretell.report.sections.findings import is_breaking, is_failing
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.target_tables import count_violations
 from foretell.text.wording import pluralize

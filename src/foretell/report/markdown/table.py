@@ -14,11 +14,11 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup
 from foretell.report.changes.counts import describe_groups
+from foretell.report.changes.target_status import is_breaking, is_failing
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.sections.cells import CellPart, Column, Style
-from foretell.report.sections.findings import is_breaking, is_failing
 from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.object_table import CHANGE_COLUMNS, DESTRUCTIVE_ACTIONS, ChangeRow
 from foretell.report.sections.target_tables import (

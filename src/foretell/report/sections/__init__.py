@@ -4,6 +4,7 @@
 
     headline/          the first line
     alerts.py          problems, with `findings.py`, `verdicts.py`, `deletions.py`, `diagnostics.py`
+    commit_alerts.py   missing results and removed applications
     files.py           failed plans, and changed files that no plan covers
     effects.py         restarts and downtime
     change_table.py    each distinct change, and the clusters that get it

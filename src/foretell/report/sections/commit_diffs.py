@@ -7,13 +7,15 @@ A chart upgrade repeats its version in many places. The report shortens two of t
   sets a version, and the objects that it deploys show the effect.
 """
 
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.impact import is_metadata
 from foretell.model.result import UNRENDERED
 from foretell.model.versions import NewVersions
-from foretell.report.changes.sentences import (
-    name_object,
-)
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import name_object
 from foretell.report.changes.updates import DEPLOYER_KINDS, changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup
 
@@ -38,7 +40,20 @@ def is_redundant_deployer_diff(group: DiffGroup, versions: NewVersions) -> bool:
     return True
 
 
-def format_diff_title(group: DiffGroup) -> str:
+def title_diffs(
+    groups: Sequence[DiffGroup], destinations: Destinations, *, always_locate: bool
+) -> Iterator[str]:
+    """Yield each diff's title. Add " on prod" to duplicates or, with `always_locate`, to all."""
+    titles = [_format_title(group) for group in groups]
+    title_counts = Counter(titles)
+    for group, title in zip(groups, titles, strict=True):
+        if title_counts[title] > 1 or always_locate:
+            targets = [rollup for shared in group.changes for rollup in shared.targets]
+            title += destinations.locate_object(targets).replace("`", "")
+        yield title
+
+
+def _format_title(group: DiffGroup) -> str:
     """Return a title such as "Deployment web (new)" or "values.yaml (changed input)"."""
     change = group.changes[0].change
     if not change.is_object:

@@ -20,11 +20,8 @@ from foretell.model.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import join_objects, name_objects
-from foretell.report.sections.findings import (
-    LOSES_DATA,
-    FindingLine,
-    list_unexplained_refusals,
-)
+from foretell.report.changes.target_status import list_unexplained_refusals
+from foretell.report.sections.findings import LOSES_DATA, FindingLine
 from foretell.text.wording import join_with_and
 
 _DELETES = "Deletes"

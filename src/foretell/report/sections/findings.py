@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from foretell.model.change import ResourceChange
 from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
@@ -29,7 +28,7 @@ RESTARTS = "Restarts"
 PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
 _DEFAULT_MAX_LINES = 20
 """How many findings with one label a report lists. JSON has all of them."""
-_MAX_LINES = {"Note": 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
+_MAX_LINES = {LABELS[Severity.NOTE]: 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
 _MAX_CAUSES = 2
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
@@ -40,12 +39,13 @@ class FindingLine(NamedTuple):
     Attributes:
         severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
             data. `BREAKS` is yellow, for all other warnings.
-        label: The first words, such as "Will fail".
+        label: The first words, such as "Will fail". Limits and filters select lines by it.
         text: Follows the label directly, so it starts with a separator: " on prod: ..." or ": ...".
         note: Follows the text in parentheses, such as the name of the check.
         block: Code for the reader to paste.
         items: A list to show below the line.
         causes: The path and line number of each edit that caused the finding.
+        is_downtime: Whether the line only notes that a workload is down while it restarts.
     """
 
     severity: Severity
@@ -188,34 +188,3 @@ def is_downtime(finding: Finding) -> bool:
     """Return whether a finding notes that a workload is down while it restarts."""
     is_note = finding.severity is Severity.NOTE
     return is_note and finding.check == Check.DOWNTIME and bool(finding.reason)
-
-
-def is_failing(rollup: TargetRollup) -> bool:
-    """Return whether a finding blocks the target."""
-    return any(verdict.is_finding and verdict.blocks for verdict in rollup.verdicts)
-
-
-def is_breaking(rollup: TargetRollup) -> bool:
-    """Return whether the target's changes break something."""
-    return any(finding.severity is Severity.BREAKS for finding in rollup.findings)
-
-
-def changes_immutable_field(rollup: TargetRollup) -> bool:
-    """Return whether the target updates an immutable field, and no finding reports that."""
-    return bool(list_unexplained_refusals(rollup))
-
-
-def list_unexplained_refusals(rollup: TargetRollup) -> list[ResourceChange]:
-    """Return the updates of immutable fields that no finding already reports.
-
-    A finding takes precedence, because it's more precise: a Job, for example, may be gone before
-    the update is applied.
-    """
-    explained = {
-        finding.object
-        for finding in rollup.findings
-        if finding.severity is Severity.FAILS or finding.check == Check.IMMUTABLE_FIELD
-    }
-    return [
-        change for change in rollup.resources if change.is_refused and change.title not in explained
-    ]

@@ -14,9 +14,13 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target, count_denials
 from foretell.model.summary_text import describe_changes, explain_missing_result, format_target_name
 from foretell.report.changes.change_groups import ChangeGroup
-from foretell.report.changes.target_status import describe_inputs, is_partly_unknown
+from foretell.report.changes.target_status import (
+    describe_inputs,
+    is_breaking,
+    is_failing,
+    is_partly_unknown,
+)
 from foretell.report.sections.cells import Cell, CellPart, Column, Style, limit_parts
-from foretell.report.sections.findings import is_breaking, is_failing
 from foretell.text.wording import format_count
 
 _MAX_NAMES_PER_ROW = 4

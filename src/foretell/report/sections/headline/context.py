@@ -79,8 +79,9 @@ class HeadlineContext:
         self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
     ) -> Headline:
         """Append a phrase such as " on prod", unless the destination needs no name."""
-        destination = self.destinations.locate(targets, preposition=preposition)
-        return headline.append(destination)._replace(destination=destination)
+        phrase = self.destinations.locate(targets, preposition=preposition)
+        destination = self.destinations.describe(targets) if phrase else ""
+        return headline.append(phrase)._replace(destination=destination, preposition=preposition)
 
     def add_ending(self, headline: Headline, ending: str = "") -> Headline:
         """Append ", with more privileges" if any target gains some, and otherwise `ending`."""

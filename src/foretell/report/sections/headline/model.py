@@ -32,7 +32,8 @@ class Headline(NamedTuple):
 
     Attributes:
         text: A clause without a period. Names that aren't plain words are in backticks.
-        destination: The phrase that names the clusters, such as " on prod", if there is one.
+        destination: The clusters that the text names, such as "dev and prod", if any.
+        preposition: The word before `destination`.
         new_value: The version or value after the arrow in "1.0 → 1.1", if there is one.
         names_removal: Whether the text reports the removed applications.
     """
@@ -40,6 +41,7 @@ class Headline(NamedTuple):
     text: str
     status: DisplayStatus = DisplayStatus.CHANGED
     destination: str = ""
+    preposition: str = ""
     new_value: str = ""
     names_removal: bool = False
 

@@ -23,9 +23,12 @@ from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.destinations import join_applications
 from foretell.report.changes.quoting import quote_name
-from foretell.report.changes.target_status import fails_on_assumption, has_render_finding
+from foretell.report.changes.target_status import (
+    fails_on_assumption,
+    has_render_finding,
+    list_unexplained_refusals,
+)
 from foretell.report.sections.deletions import loses_data
-from foretell.report.sections.findings import list_unexplained_refusals
 from foretell.report.sections.headline.changes import describe_removal
 from foretell.report.sections.headline.context import (
     HeadlineContext,
