@@ -119,7 +119,7 @@ class ReportLayout:
         names = []
         for rollup in self.targets:
             for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
-                if self.destinations.name_application(rollup, change) not in self._removed_names:
+                if self.destinations.namer.name_change(rollup, change) not in self._removed_names:
                     continue
                 if is_destructive(change) and not loses_data(rollup, change):
                     names.append(name)

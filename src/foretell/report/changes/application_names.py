@@ -2,9 +2,12 @@
 
 A target is one planned cluster, application or Terraform stack, and its name is usually the answer.
 But a *collection*, which has a generic name such as `apps` or `infra`, can hold many applications.
-Its objects are then named after their Helm release, directory, workload or namespace:
+Its objects are then named after the first of these that exists:
 
-    target `apps`, object in apps/orders/prod/config.yaml    ->  orders
+    the Helm release             deployed by HelmRelease/shop/cart      ->  cart
+    the directory                in apps/orders/prod/config.yaml        ->  orders
+    the only changed workload    in the namespace of Deployment `web`   ->  web
+    the namespace                in the namespace `shop`                ->  shop
 
 The name is only a label. No verdict depends on it (ADR 47).
 """
@@ -58,7 +61,9 @@ class ApplicationNamer:
             return target_name  # the user chose it in the inventory
 
         guess = self._guess_from_object(rollup, change, target_name)
-        return target_name if self._is_alias(guess, target_name.lower()) else guess
+        if guess is None or self._is_alias(guess, target_name.lower()):
+            return target_name
+        return guess
 
     def name_changed_applications(self, rollup: TargetRollup) -> list[str]:
         """Return the applications that change on a target, possibly with duplicates."""
@@ -88,38 +93,28 @@ class ApplicationNamer:
 
     def _guess_from_object(
         self, rollup: TargetRollup, change: ResourceChange, target_name: str
-    ) -> str:
-        """Name an object after the application or release that deploys it, or else its location."""
+    ) -> str | None:
+        """Return a better name for an object's application than `target_name`, if there is one."""
         if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
 
         is_single_application = is_application(rollup) and not is_collection(target_name)
         # An application that is named after its namespace often has several releases.
         if is_single_application and target_name != change.namespace:
-            return target_name
+            return None
 
         release = _find_release(change)
         if release is not None:
             return release
-
         if is_single_application or _is_helm_chart(rollup):
-            return target_name
-        return self._guess_from_location(rollup, change, target_name)
+            return None
 
-    def _guess_from_location(
-        self, rollup: TargetRollup, change: ResourceChange, target_name: str
-    ) -> str:
-        """Name an object after its directory or, in a collection, its workload or namespace."""
-        if target_name in change.file.split("/") and not is_collection(target_name):
-            return target_name
-        if directory := self._find_directory(rollup, change):
-            return directory
-        if not is_collection(target_name):
-            return target_name
-
-        namespace = change.name if change.kind == "Namespace" else change.namespace
-        name = self._find_only_workload(rollup, namespace) or namespace
-        return name if name and not is_collection(name) else target_name
+        if is_collection(target_name):
+            return self._find_directory(rollup, change) or self._guess_from_namespace(
+                rollup, change
+            )
+        is_in_target_directory = target_name in change.file.split("/")
+        return None if is_in_target_directory else self._find_directory(rollup, change)
 
     def _find_directory(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
         """Return the directory that an object is named after, or else the one that contains it."""
@@ -141,12 +136,15 @@ class ApplicationNamer:
             if name not in self._destination_names and not is_collection(name)
         ]
 
-    def _find_only_workload(self, rollup: TargetRollup, namespace: str) -> str | None:
-        """Return the name of the changed workload in a namespace, if there is exactly one."""
+    def _guess_from_namespace(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
+        """Return the only changed workload in the object's namespace, or else the namespace."""
         if rollup.target.id not in self._workloads_by_target:
             self._workloads_by_target[rollup.target.id] = _group_workloads_by_namespace(rollup)
-        names = self._workloads_by_target[rollup.target.id].get(namespace, [])
-        return names[0] if len(names) == 1 else None
+
+        namespace = change.name if change.kind == "Namespace" else change.namespace
+        workloads = self._workloads_by_target[rollup.target.id].get(namespace, [])
+        name = workloads[0] if len(workloads) == 1 else namespace
+        return name if name and not is_collection(name) else None
 
 
 def is_stack(rollup: TargetRollup) -> bool:

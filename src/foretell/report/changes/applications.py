@@ -5,8 +5,9 @@ headline such as "web 1.0 → 1.1 on dev and prod" needs the opposite view: one 
 changes on all targets.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
@@ -34,30 +35,29 @@ def list_applications(
     groups: Sequence[ChangeGroup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list["ApplicationChange"]:
     """Return the applications that change, those with the most dangerous change first."""
-    applications: dict[str, ApplicationChange] = {}
-    chart_files = [file for file in files if file.charts]
-
-    def register_target(name: str, rollup: TargetRollup) -> ApplicationChange:
-        application = applications.setdefault(name, ApplicationChange(name))
-        # Targets are visited one at a time, so only the last one can be a duplicate.
-        if not application.targets or application.targets[-1] is not rollup:
-            application.targets.append(rollup)
-            application.dependencies += list_dependency_updates(rollup, chart_files)
-        return application
-
+    targets_by_name = defaultdict[str, list[TargetRollup]](list)
+    entries_by_name = defaultdict[str, dict[SharedChange, _Entry]](dict)
     for group in groups:
         if group.category is not TargetCategory.CHANGED:
             continue
 
         entries = _make_entries(group)
         for rollup in group.targets:
-            if not entries:  # it changes, but has no diff
-                register_target(destinations.name_application(rollup), rollup)
+            names = []
             for shared, entry in entries.items():
-                name = destinations.name_application(rollup, entry.change)
-                application = register_target(name, rollup)
-                application.entries.setdefault(shared, entry)
-    return list(applications.values())
+                name = destinations.namer.name_change(rollup, entry.change)
+                entries_by_name[name].setdefault(shared, entry)
+                names.append(name)
+            if not names:  # it changes, but has no diff
+                names.append(destinations.namer.name_target(rollup))
+            for name in dict.fromkeys(names):
+                targets_by_name[name].append(rollup)
+
+    chart_files = [file for file in files if file.charts]
+    return [
+        ApplicationChange(name, targets, list(entries_by_name[name].values()), chart_files)
+        for name, targets in targets_by_name.items()
+    ]
 
 
 class _Entry(NamedTuple):
@@ -67,42 +67,42 @@ class _Entry(NamedTuple):
     is_significant: bool
 
 
-@dataclass(eq=False)
+@dataclass(frozen=True, eq=False)
 class ApplicationChange:
     """The changes of one application on all targets.
 
-    Only `list_applications` may modify it, because `charts` and `images` are cached.
-
     Attributes:
         entries: Each distinct change once. The first group with a change sets its significance.
-        dependencies: The new chart versions in the targets' Chart.yaml or kustomization files.
+        chart_files: The commit's Chart.yaml and kustomization files that set new chart versions.
     """
 
     name: str
-    targets: list[TargetRollup] = field(default_factory=list)
-    entries: dict[SharedChange, _Entry] = field(default_factory=dict)
-    dependencies: list[Update] = field(default_factory=list)
+    targets: list[TargetRollup]
+    entries: Sequence[_Entry]
+    chart_files: Sequence[ChangedFile]
 
     @property
     def changes(self) -> list[ResourceChange]:
-        return [entry.change for entry in self.entries.values()]
+        return [entry.change for entry in self.entries]
 
     @property
     def significant_changes(self) -> list[ResourceChange]:
-        return [entry.change for entry in self.entries.values() if entry.is_significant]
+        return [entry.change for entry in self.entries if entry.is_significant]
 
     @cached_property
     def charts(self) -> list[Update]:
         """The chart updates, one for each pair of old and new version."""
         # The first name wins. Significant changes go first, to prefer the chart's name in a
         # `helm.sh/chart` label to the name of the HelmRelease or Application.
-        updates = list(self.dependencies)
-        for entry in sorted(self.entries.values(), key=lambda entry: not entry.is_significant):
+        updates: list[Update] = []
+        for rollup in self.targets:
+            updates += list_dependency_updates(rollup, self.chart_files)
+        for entry in sorted(self.entries, key=lambda entry: not entry.is_significant):
             updates += list_chart_updates(entry.change)
 
         by_versions: dict[tuple[str, str], Update] = {}
         for update in updates:
-            by_versions.setdefault((update.old.lstrip("v"), update.new.lstrip("v")), update)
+            by_versions.setdefault((update.bare_old, update.bare_new), update)
         return list(by_versions.values())
 
     @cached_property
@@ -167,6 +167,6 @@ def _gets_update(rollup: TargetRollup, update: Update, *, ignore_name: bool) -> 
     for change in rollup.resources:
         for candidate in (*list_chart_updates(change), *list_image_updates(change)):
             name_matches = ignore_name or candidate.name == update.name
-            if name_matches and candidate.new.lstrip("v") == update.new.lstrip("v"):
+            if name_matches and candidate.bare_new == update.bare_new:
                 return True
     return False

@@ -14,7 +14,6 @@ application, and the *destination*, which is a cluster or an environment.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.model.change import ResourceChange
 from foretell.model.names import DEFAULTS_DESTINATION
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.report.changes.application_names import ApplicationNamer, is_application, is_stack
@@ -29,12 +28,16 @@ _MAX_NAMES = 3
 class Destinations:
     """Names the destinations and applications of one report.
 
+    The `describe*` methods return a noun phrase, such as "prod". The `locate*` methods return a
+    suffix for a clause, such as " on prod", which starts with a space or is empty.
+
     Args:
         targets: All targets, including unaffected ones, because names and totals depend on them.
         deployment: The deployment name for targets that have none of their own.
 
     Attributes:
         count: The number of distinct destinations.
+        namer: Names the application or stack of a target, or of one of its changes.
     """
 
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
@@ -46,8 +49,8 @@ class Destinations:
         names = set(self._by_target_id.values())
         self.count = len(names)
 
-        self._namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
-        affected = {self._namer.name_target(rollup) for rollup in targets if rollup.is_affected}
+        self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
+        affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
         self._has_one_application = len(affected) <= 1
 
     def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
@@ -117,12 +120,15 @@ class Destinations:
 
     def locate_applications(self, targets: Sequence[TargetRollup]) -> str:
         """Return ` in orders on prod`. The application is left out if no other is affected."""
+        applications = self._describe_applications(targets)
+        return (f" in {applications}" if applications else "") + self.locate(targets)
+
+    def _describe_applications(self, targets: Sequence[TargetRollup]) -> str:
         names = [name for name in self.name_applications(targets) if name]
-        is_obvious = self._has_one_application and names == [self._namer.name_target(targets[0])]
+        is_obvious = self._has_one_application and names == [self.namer.name_target(targets[0])]
         if is_obvious or not names:
-            return self.locate(targets)
-        noun = "stack" if all(map(is_stack, targets)) else "application"
-        return f" in {join_applications(names, noun)}{self.locate(targets)}"
+            return ""
+        return join_applications(names, "stack" if all(map(is_stack, targets)) else "application")
 
     def locate_object(self, targets: Sequence[TargetRollup]) -> str:
         """Like `locate`, but add the stack for Terraform, whose addresses are unique only there."""
@@ -136,7 +142,7 @@ class Destinations:
         """
         scopes = set()
         for rollup in targets:
-            stack = self._namer.name_target(rollup) if is_stack(rollup) else ""
+            stack = self.namer.name_target(rollup) if is_stack(rollup) else ""
             scopes.add((stack, self._by_target_id[rollup.target.id]))
         return frozenset(scopes)
 
@@ -144,7 +150,7 @@ class Destinations:
         """Return the cell "Where" of a table: `production (4)`, or `shop on prod` for stacks."""
         if self._has_one_application or not all(map(is_stack, targets)):
             return self.describe(targets, counts=True)
-        return self.locate_applications(targets).removeprefix(" in ")
+        return self._describe_applications(targets) + self.locate(targets)
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
         """Return the noun for counting these destinations: cluster, environment or stack."""
@@ -156,17 +162,11 @@ class Destinations:
         name = self._by_target_id[rollup.target.id]
         return name in (rollup.target.environment_name, DEFAULTS_DESTINATION)
 
-    def name_application(self, rollup: TargetRollup, change: ResourceChange | None = None) -> str:
-        """Return the application or the stack that a target, or one of its changes, belongs to."""
-        if change is None:
-            return self._namer.name_target(rollup)
-        return self._namer.name_change(rollup, change)
-
     def name_applications(self, targets: Iterable[TargetRollup]) -> list[str]:
         """Return the applications that change on these targets, the most widespread first."""
         counts = Counter[str]()
         for rollup in targets:
-            names = self._namer.name_changed_applications(rollup)
+            names = self.namer.name_changed_applications(rollup)
             counts.update(dict.fromkeys(names, 1))  # once per target
         return [name for name, _ in counts.most_common()]
 

@@ -175,8 +175,13 @@ def format_update(update: Update, context: str = "") -> str:
     >>> format_update(update, "web"), format_update(update, "redis-primary")
     ('redis 7.2 → 7.4', '7.2 → 7.4')
     """
-    versions = " → ".join(quote_change(update.old, update.new))
+    versions = format_versions(update)
     return versions if is_named_by(update, context) else f"{quote_name(update.name)} {versions}"
+
+
+def format_versions(update: Update) -> str:
+    """Return "7.2 → 7.4"."""
+    return " → ".join(quote_change(update.old, update.new))
 
 
 def is_named_by(update: Update, name: str) -> bool:

@@ -43,6 +43,15 @@ class Update(NamedTuple):
     new: str
 
     @property
+    def bare_old(self) -> str:
+        """`old` without a leading "v", so that `v1.0` equals `1.0`."""
+        return self.old.lstrip("v")
+
+    @property
+    def bare_new(self) -> str:
+        return self.new.lstrip("v")
+
+    @property
     def is_major(self) -> bool:
         """Whether the image's repository or the first number of the version changes."""
         old, new = (_MAJOR_VERSION.match(version) for version in (self.old, self.new))

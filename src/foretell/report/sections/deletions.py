@@ -102,7 +102,7 @@ def _list_object_alerts(
             continue
         is_expected = (
             template.label == _DELETES
-            and destinations.name_application(rollup, change) in removed_applications
+            and destinations.namer.name_change(rollup, change) in removed_applications
         )
         if not is_expected:
             yield _ObjectAlert(template, display_name=name, full_name=change.name)

@@ -54,8 +54,8 @@ def _describe_unaffected(
         # The sentence below "No changes" already covers the targets that were rendered.
         unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
 
-    names = set(map(destinations.name_application, unchanged))
-    names -= set(map(destinations.name_application, maybe_changed))
+    names = set(map(destinations.namer.name_target, unchanged))
+    names -= set(map(destinations.namer.name_target, maybe_changed))
     noun = "stack" if all(map(is_stack, unchanged)) else "application"
     if not names:
         names = set(destinations.list_names(unchanged))

@@ -102,7 +102,11 @@ def _describe_scale_to_zero(context: HeadlineContext) -> Headline | None:
     if headline := _describe_single_field(context):  # "wiki: replicas 2 → 0" is more precise
         return headline.with_status(DisplayStatus.DELETES)
 
-    names = {context.destinations.name_application(rollup, change) for rollup, change in stopped}
+    names = {
+        context.destinations.namer.name_change(rollup, change)
+        for rollup, change in stopped
+        if change
+    }
     named = [application for application in context.applications if application.name in names]
     headline = context.write_clause(stopped, "is scaled to 0", plural="are scaled to 0")
     return _mention_other_changes(context, headline, named).with_status(DisplayStatus.DELETES)

@@ -70,7 +70,7 @@ class HeadlineContext:
         names = []
         for rollup, change in occurrences:
             if change:
-                names.append(self.destinations.name_application(rollup, change))
+                names.append(self.destinations.namer.name_change(rollup, change))
             else:
                 names += self.destinations.name_applications([rollup])
         return make_subject(names, [rollup for rollup, _ in occurrences])

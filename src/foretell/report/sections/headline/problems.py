@@ -156,7 +156,7 @@ def _list_data_losses(context: HeadlineContext) -> Iterator[HeadlineProblem]:
     main_loss = next(
         (loss for loss in losses if loss.change.kind not in _CONTAINER_KINDS), losses[0]
     )
-    name = context.destinations.name_application(main_loss.rollup, main_loss.change)
+    name = context.destinations.namer.name_change(main_loss.rollup, main_loss.change)
     removed = [application for application in context.applications if application.is_removed]
     if any(application.name == name for application in removed):
         removed.sort(key=lambda application: application.name != name)  # name this one first
@@ -181,7 +181,7 @@ def _describe_removal_with_data(
     lost_elsewhere = {
         change.short_title
         for rollup, change in losses
-        if context.destinations.name_application(rollup, change) not in removed_names
+        if context.destinations.namer.name_change(rollup, change) not in removed_names
     }
     return HeadlineProblem(headline, distinct_count=1 + len(lost_elsewhere))
 

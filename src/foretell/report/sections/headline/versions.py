@@ -20,7 +20,7 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.quoting import quote_name
-from foretell.report.changes.sentences import format_update, is_named_by
+from foretell.report.changes.sentences import format_versions, is_named_by
 from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
 from foretell.report.sections.headline.context import (
     WITH_OTHER_CHANGES,
@@ -35,10 +35,11 @@ from foretell.text.stages import rank_stage
 
 def describe_new_version(context: HeadlineContext) -> Headline | None:
     """Return a headline if all updated applications go to the same version, and otherwise None."""
-    updates: dict[ApplicationChange, Update] = {}
-    for application in context.applications:
-        if update := _choose_main_update(application):
-            updates[application] = update
+    updates = {
+        application: _choose_main_update(application)
+        for application in context.applications
+        if application.charts or application.images
+    }
     if len({update.new for update in updates.values()}) != 1:
         return None
 
@@ -54,9 +55,11 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
         if change.is_object
     ]
     versions = find_new_versions(changes)
+    changed_elsewhere = _list_changed_elsewhere(context, updated_targets)
 
     # A configuration change on prod matters more than a new version on staging.
-    if occurrences := _find_changes_in_later_stages(context, updated_targets, versions):
+    updated_stage = max(map(_rank_destination, updated_targets))
+    if occurrences := _find_changes_after_stage(updated_stage, changed_elsewhere, versions):
         headline = context.write_clause(occurrences, "changes", plural="change")
         named_targets = [rollup for rollup, _ in occurrences]
         return context.add_ending(headline, _describe_other_changes(context, named_targets))
@@ -64,20 +67,20 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
     headline = context.add_destination(_format_updates(updates, updated_targets), updated_targets)
     has_other_changes = (
         any(_changes_more_than_versions(change, versions) for change in changes)
-        or _list_changed_elsewhere(context, updated_targets)
+        or bool(changed_elsewhere)
         or any(_has_other_version(application, update) for application, update in updates.items())
     )
     ending = _describe_other_changes(context, updated_targets) if has_other_changes else ""
     return context.add_ending(headline, ending)
 
 
-def _choose_main_update(application: ApplicationChange) -> Update | None:
+def _choose_main_update(application: ApplicationChange) -> Update:
     """Prefer a major upgrade, then a chart, and then an update named after the application."""
 
     def rank(update: Update) -> tuple[bool, ...]:
         return update.is_major, update in application.charts, is_named_by(update, application.name)
 
-    return max((*application.charts, *application.images), key=rank, default=None)
+    return max((*application.charts, *application.images), key=rank)
 
 
 def _format_updates(
@@ -97,7 +100,7 @@ def _format_updates(
     if len(_collect_old_versions(updates)) > 1:
         verb = "goes" if has_one_name else "go"
         return Headline(f"{prefix} {verb} to {quote_name(update.new)}")
-    return Headline(f"{prefix} {format_update(update, update.name)}", new_value=update.new)
+    return Headline(f"{prefix} {format_versions(update)}", new_value=update.new)
 
 
 def _collect_old_versions(updates: Mapping[ApplicationChange, Update]) -> set[str]:
@@ -105,17 +108,15 @@ def _collect_old_versions(updates: Mapping[ApplicationChange, Update]) -> set[st
     old_versions = set[str]()
     for application, update in updates.items():
         peers = application.charts if update in application.charts else application.images
-        old_versions.update(peer.old.lstrip("v") for peer in peers if peer.new == update.new)
+        old_versions.update(peer.bare_old for peer in peers if peer.new == update.new)
     return old_versions
 
 
-def _find_changes_in_later_stages(
-    context: HeadlineContext, updated_targets: Sequence[TargetRollup], versions: NewVersions
+def _find_changes_after_stage(
+    stage: int, targets: Sequence[TargetRollup], versions: NewVersions
 ) -> list[Occurrence]:
-    """Return the significant changes that are closer to production than the new version."""
-    updated_stage = max(map(_rank_destination, updated_targets))
-    elsewhere = _list_changed_elsewhere(context, updated_targets)
-    later_targets = [rollup for rollup in elsewhere if _rank_destination(rollup) > updated_stage]
+    """Return the significant changes of the targets that are closer to production than `stage`."""
+    later_targets = [rollup for rollup in targets if _rank_destination(rollup) > stage]
     return [
         Occurrence(rollup, change)
         for rollup in later_targets
