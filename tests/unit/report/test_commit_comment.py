@@ -26,6 +26,7 @@ from foretell.reasons import Reason
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.terminal import print_report
+from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.report.commits import UNAFFECTED, update
 from tests.support.report.golden_plans import (
@@ -37,6 +38,7 @@ from tests.support.report.golden_plans import (
     make_result,
     make_target,
 )
+from tests.support.terraform import plan_samples
 
 POD = "spec:\n  template:\n    spec:\n      containers:\n      - name: {}\n        {}: %s\n"
 IMAGE = update("Deployment/shop/web", POD.format("web", "image"), "web:1.8.2", "web:1.9.0")
@@ -417,3 +419,21 @@ def test_no_changes_keeps_the_case_of_a_name(clusters: list[str], start: str) ->
     layout = ReportLayout(commit(Risk.NONE, *(deploy(f"prod/{name}") for name in clusters)))
 
     assert layout.list_effects(lists_changes=False) == [f"{start} the same objects as before."]
+
+
+@pytest.mark.parametrize(("second", "is_shared"), [("logging", True), ("public", False)])
+def test_terraform_updates_share_a_diff_only_for_the_same_block(
+    second: str, is_shared: bool
+) -> None:
+    def make_state(name: str, enabled: str = "") -> dict[str, object]:
+        settings = [{"name": key, "value": key == enabled} for key in ("logging", "public")]
+        return {"id": name, "setting": settings, "tags": {"Name": name, "on": bool(enabled)}}
+
+    plan = plan_samples.plan(
+        plan_samples.change("x.a", "update", make_state("a"), make_state("a", "logging")),
+        plan_samples.change("x.b", "update", make_state("b"), make_state("b", second)),
+    )
+    stack = plan_stack("shop", *make_plan_result(plan).result.resources)
+    comment = format_commit_comment(CommitReport("1", (stack,)))
+    assert f'name = "{second}"' in comment
+    assert ("The same in 1 other object" in comment) is is_shared

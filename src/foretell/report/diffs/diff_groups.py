@@ -44,6 +44,8 @@ _MAX_SCHEMA_LINES = 30
 """If several CRDs have a diff with more lines, only the first is shown. They can be megabytes."""
 _MAX_LISTED_NAMES = 10
 _UNKNOWN = "(known after apply)"
+_NESTED_CONTEXT = re.compile(r" {9,}+(?!# \()")
+"""Matches a line that is deeper than a resource's attributes, except "# (2 unchanged ...)"."""
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
 _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
@@ -212,12 +214,18 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
 
 
 def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
-    """Return the changed lines of a Terraform update, without the heading that has its address.
+    """Return the lines that must match for two Terraform updates to count as the same.
 
-    An old value is dropped if the new one is known only after the apply.
+    The resources' own addresses, `id` and `name` may differ. But in a nested block, an unchanged
+    `name = "logging"` identifies the setting that changes.
     """
-    lines = (line for line in change.plan_text.splitlines()[1:] if not line.startswith(" "))
-    return tuple(line.partition(" = ")[0] if line.endswith(_UNKNOWN) else line for line in lines)
+    lines = []
+    for line in change.plan_text.splitlines()[1:]:
+        is_changed = not line.startswith(" ")
+        if is_changed or _NESTED_CONTEXT.match(line):
+            # Old values may differ if the new one is known only after the apply.
+            lines.append(line.partition(" = ")[0] if line.endswith(_UNKNOWN) else line)
+    return tuple(lines)
 
 
 def _make_group(
