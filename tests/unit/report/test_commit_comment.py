@@ -437,3 +437,17 @@ def test_terraform_updates_share_a_diff_only_for_the_same_block(
     comment = format_commit_comment(CommitReport("1", (stack,)))
     assert f'name = "{second}"' in comment
     assert ("The same in 1 other object" in comment) is is_shared
+
+
+@pytest.mark.parametrize("has_label", [True, False])
+def test_an_image_with_the_same_version_does_not_pass_for_the_chart(has_label: bool) -> None:
+    label = update(
+        "Service/shop/web", "metadata:\n  labels:\n    chart: web-%s\n", "1.8.2", "1.9.0"
+    )
+    proxy = update(IMAGE.title, POD.format("proxy", "image"), "proxy:1.7.0", "proxy:1.9.0")
+    dev = deploy("dev", label if has_label else SCALE)
+    file = ChangedFile("Chart.yaml", Coverage.PLANNED, (dev.id,), charts=("web 1.8.2 → 1.9.0",))
+    report = replace(commit(Risk.REVIEW, dev, deploy("prod", proxy)), files=(file,))
+
+    headline = ReportLayout(report).headline
+    assert headline.text == "web 1.8.2 → 1.9.0 on dev, with other changes also on prod"

@@ -113,13 +113,20 @@ class ApplicationChange:
 
     def list_targets_with(self, update: Update) -> list[TargetRollup]:
         """Return the targets that get `update`, which is one of `charts` or `images`."""
-        # A HelmRelease and a label can have different names for the same chart.
         is_chart = update in self.charts
         targets = [
-            rollup for rollup in self.targets if _gets_update(rollup, update, ignore_name=is_chart)
+            rollup for rollup in self.targets if _gets_update(rollup, update, is_chart=is_chart)
         ]
+        if targets:
+            return targets
+
         # The version of a dependency may not appear in any object.
-        return targets or self.targets
+        dependents = [
+            rollup
+            for rollup in self.targets
+            if update in list_dependency_updates(rollup, self.chart_files)
+        ]
+        return dependents or self.targets
 
     @property
     def is_added(self) -> bool:
@@ -162,11 +169,13 @@ def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:
     }
 
 
-def _gets_update(rollup: TargetRollup, update: Update, *, ignore_name: bool) -> bool:
+def _gets_update(rollup: TargetRollup, update: Update, *, is_chart: bool) -> bool:
     """Return whether an object of the target moves to the update's new version."""
     for change in rollup.resources:
-        for candidate in (*list_chart_updates(change), *list_image_updates(change)):
-            name_matches = ignore_name or candidate.name == update.name
-            if name_matches and candidate.bare_new == update.bare_new:
-                return True
+        candidates = [image for image in list_image_updates(change) if image.name == update.name]
+        if is_chart:
+            # A HelmRelease and a label can have different names for the same chart.
+            candidates += list_chart_updates(change)
+        if any(candidate.bare_new == update.bare_new for candidate in candidates):
+            return True
     return False
