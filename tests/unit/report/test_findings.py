@@ -26,6 +26,8 @@ from foretell.report.changes.destinations import Destinations
 from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
+from foretell.report.html.plan_view import PlanView
+from foretell.report.html.render import make_environment
 from foretell.report.markdown.annotations import Level
 from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
@@ -259,3 +261,16 @@ def test_a_finding_names_its_cause_if_that_is_clear(values: str, cause: str, tmp
     )
     first = make_commit_check(report).annotations[0]
     assert f"{first.path}:{first.line}" == (cause or "seed.yaml:1")
+
+
+def test_the_dialog_has_the_warnings_of_the_selected_target() -> None:
+    finding = Finding(Severity.NOTE, "more-privileges", "Job/ns/seed", "", "it can read secrets")
+    plan = PlanView(Scenario([target_with("eu"), target_with("us", finding)]).report())
+    template = make_environment().from_string(
+        '{% import "plan/group.html" as body with context %}{{ body.notes(target) }}'
+    )
+
+    (group,) = plan.groups
+    eu, us = (template.render(plan=plan, target=target) for target in group.targets)
+    assert finding.message in us
+    assert finding.message not in eu

@@ -42,7 +42,7 @@ NEW = "new"
 
 @dataclass(eq=False)
 class GroupRow:
-    """A row of the Groups view. Its targets have equal results, so the first stands for all."""
+    """A row of the Groups view. Its targets have the same changes and status."""
 
     group: ChangeGroup
     targets: list["TargetRow"] = field(default_factory=list)
@@ -87,12 +87,6 @@ class GroupRow:
         return self.statuses[0]
 
     @cached_property
-    def alerts(self) -> list[FindingLine]:
-        """The findings, denials, errors and diagnostics of its targets, for the dialog."""
-        first = self.group.targets[:1]
-        return list_alerts(first, Destinations(first))
-
-    @cached_property
     def preexisting_facts(self) -> list[str]:
         """Notes for "About this plan" that also apply to the base branch, such as missing CRDs."""
         return list_preexisting_facts(self.group.targets)
@@ -101,7 +95,9 @@ class GroupRow:
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
         objects = (entry.change.short_title for entry in self.group.changes)
-        return " ".join([self.title, *objects, *map(str, self.alerts)]).casefold()
+        first = self.group.targets[:1]
+        alerts = list_alerts(first, Destinations(first))
+        return " ".join([self.title, *objects, *map(str, alerts)]).casefold()
 
 
 class TargetRow:
@@ -135,6 +131,11 @@ class TargetRow:
         self.filters: list[str] = list(group_row.statuses)
         if is_new:
             self.filters.append(NEW)
+
+    @cached_property
+    def alerts(self) -> list[FindingLine]:
+        """The findings, errors and notes for the dialog. They can differ within a group."""
+        return list_alerts([self.rollup], Destinations([self.rollup]))
 
     @property
     def seconds(self) -> float:
