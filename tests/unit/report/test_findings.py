@@ -28,7 +28,7 @@ from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.render import make_environment
-from foretell.report.markdown.annotations import Level
+from foretell.report.markdown.annotations import ANNOTATIONS_LIMIT, Level
 from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
@@ -274,3 +274,12 @@ def test_the_dialog_has_the_warnings_of_the_selected_target() -> None:
     eu, us = (template.render(plan=plan, target=target) for target in group.targets)
     assert finding.message in us
     assert finding.message not in eu
+
+
+def test_warnings_do_not_displace_the_annotation_of_a_failure() -> None:
+    warnings = (replace(BREAKS, message=str(n)) for n in range(ANNOTATIONS_LIMIT))
+    plan = Scenario([target_with("eu", *warnings), target_with("us", FAILS)]).report()
+
+    levels = [annotation.level for annotation in make_plan_check(plan).annotations]
+    assert len(levels) == ANNOTATIONS_LIMIT
+    assert Level.FAILURE in levels

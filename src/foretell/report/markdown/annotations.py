@@ -35,7 +35,7 @@ PATH_LIMIT = 1_000
 
 
 class Level(StrEnum):
-    """GitHub's annotation levels."""
+    """GitHub's annotation levels, the most severe first."""
 
     FAILURE = "failure"
     WARNING = "warning"
@@ -72,7 +72,10 @@ def make_annotations(
         for annotation in _annotate_changes(rollup):
             target_names[annotation].append(format_target_name(rollup))
 
-    annotations = list(target_names)[:ANNOTATIONS_LIMIT]
+    annotations = list(target_names)
+    if len(annotations) > ANNOTATIONS_LIMIT:
+        annotations.sort(key=lambda annotation: list(Level).index(annotation.level))
+        del annotations[ANNOTATIONS_LIMIT:]
     return tuple(
         _add_target_names(annotation, target_names[annotation]) for annotation in annotations
     )
