@@ -7,9 +7,10 @@ import pytest
 
 from foretell.model.commit import CommitReport
 from foretell.model.override import Override, OverrideRequirement
-from foretell.model.verdict import Verdict, VerdictStatus
+from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
+from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
 from tests.support.report.commits import APPROVAL, make_approved_report
 
@@ -41,3 +42,16 @@ def test_approvals_end_the_comment_and_other_hashes_are_cut_short() -> None:
     assert "b" * 9 not in report.lower()
     assert approvals.startswith(f"- production / cluster-0000: plan hash: {APPROVAL}\n")
     assert approvals.endswith("more, which `--output json` lists")
+
+
+def test_checks_cut_hashes_short() -> None:
+    fake = f"p2:{'b' * 64}"
+    verdict = replace(DENIED, denials=(Denial(fake, {"file": "main.tf"}),))
+    report = make_approved_report(1, verdict, message=fake)
+    for check in (
+        make_target_check(report, report.targets[0]),
+        make_plan_check(report),
+        make_commit_check(CommitReport.from_plan(report)),
+    ):
+        assert "b" * 8 in check.summary
+        assert "b" * 9 not in repr(check)

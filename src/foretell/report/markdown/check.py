@@ -14,10 +14,11 @@ can displace the others.
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from foretell.model.commit import CommitReport, describe_failure
 from foretell.model.conclusion import Conclusion, choose_conclusion
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, select_affected
@@ -76,7 +77,7 @@ def make_target_check(
     if url and rollup.is_affected:
         url += f"?group={rollup.target.id}"  # opens the dialog with the target's diffs
 
-    return CheckContent(
+    check = CheckContent(
         title=_format_target_title(rollup, summary),
         summary=_format_summary(report, [rollup], group_by_changes([rollup]), limit),
         text=format_target_text(rollup, limit),
@@ -84,6 +85,7 @@ def make_target_check(
         annotations=make_annotations([rollup]),
         url=url,
     )
+    return _abbreviate_hashes(check)
 
 
 def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckContent:
@@ -102,7 +104,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
     if affected:
         details.append(format_target_table(affected, groups, limit // 3))
 
-    return CheckContent(
+    check = CheckContent(
         title=truncate_with_hash(_format_plan_title(report, conclusion), NAME_LIMIT),
         summary=_format_summary(report, report.targets, groups, limit, details=details),
         text=format_plan_text(groups, limit),
@@ -110,19 +112,36 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
         annotations=make_annotations(report.targets),
         url=report.url,
     )
+    return _abbreviate_hashes(check)
 
 
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the check of a commit, built from the same parts as its pull request comment."""
     layout = ReportLayout(report)
     ending = f"\n\n{format_ending(layout, limit // 16)}"
-    return CheckContent(
+    check = CheckContent(
         title=truncate_with_hash(layout.headline.text, NAME_LIMIT),
         summary=(format_overview(layout, limit - len(ending)) + ending).lstrip(),
         text=append_diffs("", layout.diffs, limit).strip(),
         conclusion=report.conclusion,
         annotations=make_annotations(layout.targets, report.files),
         url=_choose_details_url(report),
+    )
+    return _abbreviate_hashes(check)
+
+
+def _abbreviate_hashes(check: CheckContent) -> CheckContent:
+    """Shorten plan hashes. One in a diff or message could pass for the hash to approve."""
+    cut = abbreviate_plan_hashes
+    return replace(
+        check,
+        title=cut(check.title),
+        summary=cut(check.summary),
+        text=cut(check.text),
+        annotations=tuple(
+            replace(annotation, title=cut(annotation.title), message=cut(annotation.message))
+            for annotation in check.annotations
+        ),
     )
 
 
