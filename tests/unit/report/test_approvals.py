@@ -12,7 +12,9 @@ from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
-from tests.support.report.commits import APPROVAL, make_approved_report
+from foretell.report.markdown.next_steps import list_server_steps
+from tests.support.report.commits import APPROVAL, make_approved_report, make_plan
+from tests.support.report.golden_plans import CHANGED
 
 DENIED = Verdict("p", "r", VerdictStatus.DENIED, override_requirement=OverrideRequirement("admin"))
 OVERRIDE = Override("alice", "reviewed", datetime(2026, 1, 1, tzinfo=UTC))
@@ -55,3 +57,12 @@ def test_checks_cut_hashes_short() -> None:
     ):
         assert "b" * 8 in check.summary
         assert "b" * 9 not in repr(check)
+
+
+def test_omitted_override_commands_are_counted() -> None:
+    verdicts = tuple(replace(DENIED, rule=f"rule-{number}") for number in range(10))
+    plan = make_plan("web", replace(CHANGED, verdicts=verdicts))
+
+    (step,) = list_server_steps(CommitReport.from_plan(plan))
+    assert step.count("foretell policy override") == 8
+    assert "# and 2 more overrides" in step

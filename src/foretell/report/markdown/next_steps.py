@@ -85,7 +85,10 @@ def list_server_steps(report: CommitReport) -> list[str]:
         return []
     # A rule that blocks many targets needs only one command.
     distinct_commands = list(dict.fromkeys(commands))
-    block = format_code_block("\n".join(distinct_commands[:_MAX_COMMANDS]), "sh")
+    lines = distinct_commands[:_MAX_COMMANDS]
+    if count := len(distinct_commands) - len(lines):
+        lines.append(f"# and {format_count(count, 'more override')}")
+    block = format_code_block("\n".join(lines), "sh")
     return [f"Fix this and push. If it's intended, override it:\n\n{block}"]
 
 
