@@ -12,6 +12,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from foretell.errors import InvalidRequest
+from foretell.secrets.randomness import find_tokens
 from foretell.secrets.walker import list_descendants
 from foretell.text.encoded_text import decode_text
 from foretell.text.exact_json import parse_json_container
@@ -35,6 +36,8 @@ _SETTING = re.compile(
 )
 # A blank line, `# note`, `; note` or `[section]`, but not `a=b # note`.
 _IGNORED_LINE = re.compile(r"\s*(?:[#;\[].*)?")
+# The value in `"abc" # prod`, but not in `"abc # 10"`.
+_QUOTED_WITH_COMMENT = re.compile(r"""\A["']([^"']*+)["'][ \t]++#.*""")
 # The value in `PWD={abc}`, but not the JSON `{"a": 1}`.
 _ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
 
@@ -129,6 +132,11 @@ def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
     for setting in settings:
         value = _unquote_setting(setting["value"].strip())
         values_by_key.setdefault(setting["key"].strip(), []).append(value)
+
+    # A token that is commented out may still be valid.
+    comments = filter(_IGNORED_LINE.fullmatch, text.split(separator))
+    if settings and (tokens := list(find_tokens(" ".join(comments)))):
+        values_by_key["#"] = tokens
     return values_by_key
 
 
@@ -137,11 +145,12 @@ def _is_one_quoted_string(value: str) -> bool:
         return False
     quote = value[0]
     _, _, after_closing_quote = value[1:].replace("\\" + quote, "").partition(quote)
-    return "=" not in after_closing_quote
+    has_more_settings = after_closing_quote[:1].isspace() and "=" in after_closing_quote
+    return not has_more_settings
 
 
 def _unquote_setting(value: str) -> str:
-    match = _ODBC_QUOTED.fullmatch(value)
+    match = _ODBC_QUOTED.fullmatch(value) or _QUOTED_WITH_COMMENT.fullmatch(value)
     return match[1] if match else value.strip("\"'")
 
 

@@ -806,3 +806,20 @@ def test_a_wildcard_applies_to_items_that_have_no_flags_of_their_own() -> None:
     flags = merge_flags([{"a": True}], {"*": {"b": True}})
 
     assert Secrets().mask_value([{}, {"b": 1}], flags) == [{}, {"b": "(sensitive value)"}]
+
+
+@pytest.mark.parametrize(
+    ("dotenv", "secret"),
+    [
+        ('A="x"\n# OLD=SECRET', "Xk9fQ2mZp7Lw4Rt8Vb3N"),
+        ('A="x"\nB="SECRET" # prod', "plum7-harbor"),
+        ('CONFIG="{"a":"SECRET","b":"x=="}"', "plum7-harbor"),
+    ],
+    ids=["commented out", "before a comment", "unescaped JSON"],
+)
+def test_an_untidy_dotenv_file_still_yields_its_secrets(dotenv: str, secret: str) -> None:
+    secrets = Secrets()
+
+    secrets.collect({"kind": "Secret", "stringData": {".env": dotenv.replace("SECRET", secret)}})
+
+    assert secrets.mask_value(f"hash {secret}") == "hash ***"

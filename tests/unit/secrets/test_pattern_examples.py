@@ -384,6 +384,7 @@ EXAMPLES = {
     "credentials._AUTH_SCHEME": search(["Bearer «abcdefghijkl1234==»"], ["Basic authentication"]),
     "documents.YAML_COMMENT": search(["abc« #10»"], ["abc#10"]),
     "documents._YAML_KEY": search(["host: db", '- "host":'], ["user:password"]),
+    "documents._QUOTED_WITH_COMMENT": fullmatch(['"«abc»" # prod'], ['"abc # 10"']),
     "documents._URL": fullmatch(["https://host/a", "jdbc:mysql://db"], ["curl https://host"]),
     "documents._DATABASE_SCHEME": match(["postgresql", "mongodb+srv"], ["https"]),
     "documents._SETTING": fullmatch(["User Id=«app»", "export A=«b=c»"], ["YQ=="]),
