@@ -17,8 +17,9 @@ from foretell.secrets.search import PatternSet, Span
 
 _RAW_STRING: Final = r""""[^"\n]*"|'[^'\n]*'"""
 # `"a\"b"`, but not `"C:\" b="c"`, in which the backslash is no escape.
-_ESCAPED_STRING: Final = r'"(?:[^"\\\n]|\\.)*+"(?![^\s,;)&|])'
-_QUOTED: Final = rf"{_ESCAPED_STRING}|{_RAW_STRING}"
+_ESCAPED_STRING: Final = r'"(?:[^"\\\n]|\\.)*+(?<![= ])"(?![^\s,;)&|<>])'
+_NESTED_STRING: Final = r'\\"[^"\\\n]*+\\"'  # as in `sh -c "login --token \"abc\""`
+_QUOTED: Final = rf"{_ESCAPED_STRING}|{_NESTED_STRING}|{_RAW_STRING}"
 _SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
 _POWERSHELL_STRING: Final = rf"(?:{_RAW_STRING}){{1,9}}"  # a doubled quote is an escape
 _POWERSHELL_SWITCH: Final = r"-(?:asplaintext|force)\b(?::\$true)?"
@@ -180,7 +181,7 @@ def find_secrets_in_script(text: str, names: SecretNames) -> Iterator[Span]:
     for start, end in _match_patterns(text, names):
         if start in secret_name_starts:
             continue
-        if not is_ref_or_setting(text[start:end].strip(" \t\r\"',")):
+        if not is_ref_or_setting(text[start:end].strip(" \t\r\\\"',")):
             yield start, end
 
 

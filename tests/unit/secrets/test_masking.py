@@ -823,3 +823,16 @@ def test_an_untidy_dotenv_file_still_yields_its_secrets(dotenv: str, secret: str
     secrets.collect({"kind": "Secret", "stringData": {".env": dotenv.replace("SECRET", secret)}})
 
     assert secrets.mask_value(f"hash {secret}") == "hash ***"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        r'x dir = "C:\"; password = ";canary"',
+        r'run token="a\" password=")canary"',
+        r'sh -c "app --token \"canary\""',
+        r'run --password "ab\"canary">out',
+    ],
+)
+def test_a_backslash_before_a_quote_hides_no_password_from_the_search(script: str) -> None:
+    assert "canary" not in Secrets().mask_value(script)
