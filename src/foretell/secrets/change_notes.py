@@ -133,10 +133,12 @@ def _annotate_string(secrets: Secrets, old: str, new: str, masked_old: str, mask
         return decoded[-1].encode(annotated)  # in the encoding of `masked_new`
 
     new_lines = _mask_lines(secrets, new)
+    annotated = "\n".join(_annotate_lines(_mask_lines(secrets, old), new_lines))
     if "\n".join(line.masked for line in new_lines) != masked_new:
         # Only the new value is JSON or base64, for example. Masking it by line would miss secrets.
-        return masked_new + _CHANGED_PART if masked_new == masked_old else masked_new
-    return "\n".join(_annotate_lines(_mask_lines(secrets, old), new_lines))
+        hides_change = masked_new == masked_old or _CHANGED_PART in annotated
+        return masked_new + _CHANGED_PART if hides_change else masked_new
+    return annotated
 
 
 def _mask_lines(secrets: Secrets, text: str) -> list[_Line]:

@@ -836,3 +836,17 @@ def test_an_untidy_dotenv_file_still_yields_its_secrets(dotenv: str, secret: str
 )
 def test_a_backslash_before_a_quote_hides_no_password_from_the_search(script: str) -> None:
     assert "canary" not in Secrets().mask_value(script)
+
+
+@pytest.mark.parametrize(
+    ("password", "has_note"), [("kiwi9-meadow", True), ("plum7-harbor", False)]
+)
+def test_a_rotation_is_noted_when_text_becomes_json(password: str, has_note: bool) -> None:
+    old = '# comment\n{\n"password": "plum7-harbor"\n}'
+    new = json.dumps({"password": password}, indent=0)
+    secrets = Secrets()
+    secrets.collect([old, new])
+
+    annotated = annotate_changes(secrets, old, new, *map(secrets.mask_value, (old, new)))
+
+    assert annotated.endswith("(sensitive part changed)") == has_note
