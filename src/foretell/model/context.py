@@ -13,7 +13,7 @@ secrets, never their values.
 
 Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
 server stores them as JSON (see `server/store/stored_names.py` for renames), and
-`engine/plans/retry.py` hashes all fields to detect that an input has changed.
+`engine/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
 """
 
 from dataclasses import asdict, dataclass, field
@@ -239,7 +239,8 @@ class DispatchContext:
         needs_all_objects: Whether a mandatory policy rule reads unchanged objects too. An affected
             target or application must then return all of its objects.
         has_mandatory_rules: Whether a policy rule can block the change. The agent must then report
-            each new value that is hidden from the rules as unknown.
+            each new value that is hidden from the rules as unknown. Both flags are only set when
+            two revisions of a repository are compared.
         application: The application that this target represents, if the request selects it
             without its cluster. Otherwise "".
         applications: The applications in this cluster that the inventory lists as resources. The

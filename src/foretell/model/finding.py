@@ -93,7 +93,7 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 def is_preexisting_limit(finding: Finding) -> bool:
     """Return whether a check was skipped for a lasting reason, such as a CRD that isn't in git.
 
-    Only these `not-checked` notes have a `reason`. One about a failure of this run, such as a
+    These `not-checked` notes have a `reason`. One about a transient failure, such as a
     kube-apiserver that didn't start, has none.
     """
     is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE

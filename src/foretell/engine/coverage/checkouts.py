@@ -24,7 +24,7 @@ _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 class ComparedCheckouts:
     """Implements `inputs.ComparedFiles`, which documents the methods, on two directories.
 
-    The checkouts are untrusted. A path or link that leads outside of them reads as missing.
+    The checkouts are untrusted. A file that is outside of them, even by a link, reads as missing.
     """
 
     def __init__(

@@ -3,7 +3,8 @@
 Webhook events can arrive twice or out of order. Each is saved as a `Delivery`. A worker then locks
 the pull request, applies its pending deliveries to the `PullRequestState`, and requests plans.
 
-A `pr_key` is `HOST/OWNER/REPO#NUMBER`. A `pr_or_commit` is that, or `HOST/OWNER/REPO@SHA`.
+A `pr_key` is `HOST/OWNER/REPO#NUMBER`, followed by `@SHA` for a merge group. A `pr_or_commit` is
+that, or `HOST/OWNER/REPO@SHA`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -161,6 +162,8 @@ class PullRequestTx(Protocol):
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:
         """Return a commit's newest plan for each deployment, pull request and set of selectors.
+
+        A plan from the webhook and one from the API count separately.
 
         Includes failed plans, and plans that only have a check on this commit, such as that of its
         merge commit. Omits plans that `mark_superseded` has marked.

@@ -1,8 +1,9 @@
 """Build and submit the plan requests for a webhook event, one for each deployment.
 
 Each plan is committed in its own transaction, so an event can fail with only some of its plans
-submitted. The retry submits all of them again. That creates no duplicates, because the idempotency
-key is derived from the request and from `delivery_id`, GitHub's id of the event.
+submitted. The retry submits all of them again. The idempotency key is derived from the request and
+from `delivery_id`, GitHub's id of the event, so an unchanged request creates no second plan. If it
+has changed, such as by a new merge base, the second plan supersedes the first.
 """
 
 from collections.abc import Sequence
