@@ -29,19 +29,26 @@ def build_guessed_targets(
 ) -> GuessedTargets:
     """Return the targets. `included_stacks` are the Terraform directories in `include`."""
     layout = builder.layout
-    root_paths = {path for path in roots.paths if not builder.is_excluded(path)}
-    manifests = (root_paths & layout.files.files).difference(layout.programs)
-    included = {
+    user_included = {
         path
         for path in layout.files.expand(builder.settings.include)
         if not _has_only_terraform(layout, path, included_stacks)
     }
+    root_paths = {path for path in roots.paths if not builder.is_excluded(path)}
     helmfiles = [path for path in layout.helmfiles.roots if not builder.is_excluded(path)]
-    other_paths = sorted((root_paths - manifests) | included)
 
-    targets = list(_build_manifest_targets(builder, roots, manifests - included))
+    loose_manifests = set()
+    separate_paths = []
+    for path in sorted(root_paths | user_included):
+        is_manifest = path in layout.files.files and path not in layout.programs
+        if is_manifest and path not in user_included:
+            loose_manifests.add(path)
+        else:
+            separate_paths.append(path)
+
+    targets = list(_build_manifest_targets(builder, roots, loose_manifests))
     ambiguities: list[Ambiguity] = []
-    for path in dict.fromkeys([*other_paths, *helmfiles]):
+    for path in dict.fromkeys([*separate_paths, *helmfiles]):
         if not builder.apps.is_listed(path):
             guessed = builder.build(path)
             targets += guessed.targets
@@ -63,7 +70,7 @@ def _build_manifest_targets(
 ) -> Iterator[DiscoveredTarget]:
     layout = builder.layout
     groups = _group_manifests(builder, manifests)
-    planned_separately = {*groups, *roots.included, *layout.programs}
+    planned_separately = {*groups, *roots.parts, *layout.programs}
     for program in layout.programs:
         if renderer := find_file_renderer(program):
             planned_separately.add(renderer.get_target_path(program))
@@ -81,7 +88,7 @@ def _build_manifest_targets(
 def _group_manifests(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, list[str]]:
     """Group manifests by the path of their target, omitting those of a declared directory."""
     declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
-    undeclared = [file for file in manifests if _find_target_path(file, declared) not in declared]
+    undeclared = [file for file in manifests - declared if _find_directory(file, declared) is None]
 
     # The top of the repository also has unrelated files, so each manifest there is on its own.
     parents = set(map(posixpath.dirname, undeclared)) - {""}
@@ -89,23 +96,23 @@ def _group_manifests(builder: PathTargetBuilder, manifests: Set[str]) -> dict[st
 
     groups = defaultdict(list)
     for file in sorted(undeclared):
-        groups[_find_target_path(file, directories)].append(file)
+        groups[_find_directory(file, directories) or file].append(file)
     return groups
 
 
-def _find_target_path(file: str, directories: Set[str]) -> str:
-    """Return the outermost of `directories` with the file and its environment, or else the file.
+def _find_directory(file: str, directories: Set[str]) -> str | None:
+    """Return the outermost of `directories` that contains the file and names its environment.
 
-    >>> _find_target_path("k8s/db/pvc.yaml", {"k8s", "k8s/db"})
+    >>> _find_directory("k8s/db/pvc.yaml", {"k8s", "k8s/db"})
     'k8s'
-    >>> _find_target_path("k8s/prod/pvc.yaml", {"k8s", "k8s/prod"})
+    >>> _find_directory("k8s/prod/pvc.yaml", {"k8s", "k8s/prod"})
     'k8s/prod'
     """
     environment = read_names(file).environment
     for directory in reversed(list(list_parents(file))):
         if directory in directories and read_names(directory).environment == environment:
             return directory
-    return file
+    return None
 
 
 def _find_git_repository_files(layout: RepositoryLayout, manifests: Iterable[str]) -> Iterator[str]:

@@ -73,13 +73,18 @@ def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> b
         return False
 
     # `web/base/cache` is unused if `web` has a real overlay, such as `web/overlays/prod`.
-    for directory in (path, *list_parents(path)):
-        application, _, name = directory.rpartition("/")
-        if is_shared(name):
-            outside = (other for other in overlays if not is_within(other, {directory}))
-            siblings = (other for other in outside if application in list_parents(other))
-            return any(_has_base(layout, sibling) for sibling in siblings)
-    return False
+    shared = [
+        other for other in (path, *list_parents(path)) if is_shared(posixpath.basename(other))
+    ]
+    if not shared:
+        return False
+    nearest_shared = shared[0]
+    application = posixpath.dirname(nearest_shared)
+    return any(
+        _has_base(layout, overlay)
+        for overlay in overlays
+        if application in list_parents(overlay) and not is_within(overlay, {nearest_shared})
+    )
 
 
 def _has_base(layout: RepositoryLayout, path: str) -> bool:

@@ -13,6 +13,7 @@ import posixpath
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from foretell.discovery.ambiguities import Ambiguity, guess_not_deployed
 from foretell.discovery.graph import Reach, SourceGraph
@@ -22,7 +23,6 @@ from foretell.discovery.overlays import (
     is_included_overlay,
     is_unused_base,
 )
-from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
@@ -34,37 +34,37 @@ class Roots:
     Attributes:
         paths: The roots, except for helmfiles, which are in `layout.helmfiles.roots`.
         deployed: The paths that Flux, Argo CD and helmfile objects point to.
-        included: The bases, patches and dependencies that are rendered as a part of another path.
+        parts: The bases, patches and dependencies that are rendered as a part of another path.
         ambiguities: A question for the user about each path that was left out on a guess.
     """
 
     paths: list[str]
     deployed: set[str]
-    included: set[str]
+    parts: set[str]
     ambiguities: list[Ambiguity]
 
 
 def find_roots(graph: SourceGraph) -> Roots:
     """Select the roots among the deployers, and then among the leaves."""
-    included = graph.layout.find_included_paths()
+    parts = graph.layout.find_included_paths()
     clusters = graph.find_flux_clusters()
-    candidates = _list_candidates(graph, set(clusters), included)
-    reach_by_path = {path: graph.find_reach(path) for path in candidates}
+    candidates = _list_candidates(graph, set(clusters), parts)
+    reach_by_path = {path: graph.find_reach(path) for path in (*clusters, *candidates)}
 
-    deployers = _select_deployers(graph, clusters, reach_by_path, included)
-    leaves = [
-        path
-        for path, reach in reach_by_path.items()
-        if not reach.deployed
-        and not is_within(path, deployers.deployed)
-        and not (path in included and _has_deployed_reader(graph, path, deployers))
-    ]
+    deployers = _select_deployers(graph, clusters, reach_by_path, parts)
+    leaves = []
+    for path, reach in reach_by_path.items():
+        is_deployer = reach.deployed or path in clusters
+        if is_deployer or is_within(path, deployers.deployed):
+            continue
+        if path not in parts or not _has_deployed_reader(graph, path, deployers):
+            leaves.append(path)
     leaf_roots, leaf_ambiguities = _select_leaves(graph, leaves, deployers)
 
     return Roots(
         paths=deployers.roots + leaf_roots,
         deployed=deployers.deployed,
-        included=included,
+        parts=parts,
         ambiguities=deployers.ambiguities + leaf_ambiguities,
     )
 
@@ -87,21 +87,8 @@ class _Deployers:
     deployed: set[str] = field(default_factory=set)
     flux_directories: set[str] = field(default_factory=set)
 
-    def claim(self, path: str, reach: Reach) -> None:
-        """Record the paths that `path` deploys, so that they don't become roots."""
-        self.claims[path] = reach.deployed
-        self.deployed |= reach.deployed
 
-    def add_root(self, graph: SourceGraph, path: str, reach: Reach) -> None:
-        self.claim(path, reach)
-        if path not in graph.layout.helmfiles.paths:
-            self.roots.append(graph.find_self_deployed_directory(path) or path)
-        kinds = {obj.kind for obj in graph.list_objects(path)}
-        if path in self.clusters or "Kustomization" in kinds:
-            self.flux_directories.update(_map_top_directories(path, reach.deployed).values())
-
-
-def _list_candidates(graph: SourceGraph, clusters: set[str], included: set[str]) -> Iterator[str]:
+def _list_candidates(graph: SourceGraph, clusters: set[str], parts: set[str]) -> Iterator[str]:
     """Yield the renderable paths that are neither in a Flux cluster nor a part of another path."""
     if "" in clusters:
         return  # the whole repository is one cluster
@@ -115,11 +102,11 @@ def _list_candidates(graph: SourceGraph, clusters: set[str], included: set[str])
         main_files[file] = file
 
     # Including a directory without a kustomization, such as `charts`, includes its contents.
-    included_with_contents = included - layout.kustomizations.keys()
+    included_with_contents = parts - layout.kustomizations.keys()
     for path, file in sorted(main_files.items()):
         if is_skipped(file) or is_within(path, clusters):
             continue
-        if path in included:
+        if path in parts:
             if is_included_overlay(graph, path):  # `production`, which `staging` builds on
                 yield path
         elif path in layout.kustomizations or included_with_contents.isdisjoint(list_parents(path)):
@@ -127,44 +114,62 @@ def _list_candidates(graph: SourceGraph, clusters: set[str], included: set[str])
 
 
 def _select_deployers(
-    graph: SourceGraph, clusters: Sequence[str], candidates: Mapping[str, Reach], included: set[str]
+    graph: SourceGraph, clusters: Sequence[str], reaches: Mapping[str, Reach], parts: set[str]
 ) -> _Deployers:
     """Make roots of the Flux clusters, and of the deployers that no other one deploys."""
-    deployers = _Deployers(clusters)
-    for cluster in clusters:
-        deployers.add_root(graph, cluster, graph.find_reach(cluster))
-
     # An app of apps reaches all that its children reach, so this order puts parents first.
-    paths = [path for path, reach in candidates.items() if reach.deployed]
-    paths.sort(key=lambda path: (-len(candidates[path].paths), path.count("/")))
-    for path in paths:
-        if path in included and _has_deployed_reader(graph, path, deployers):
+    others = [path for path, reach in reaches.items() if reach.deployed and path not in clusters]
+    others.sort(key=lambda path: (-len(reaches[path].paths), path.count("/")))
+
+    deployers = _Deployers(clusters)
+    for path in (*clusters, *others):
+        reach = reaches[path]
+        role = _classify_deployer(graph, path, reach, parts, earlier=deployers)
+        if role.claims_paths:
+            deployers.claims[path] = reach.deployed
+            deployers.deployed |= reach.deployed
+        if role.unused_because:
+            deployers.ambiguities.append(guess_not_deployed(path, role.unused_because))
+        if not role.is_root:
             continue
 
-        reach = candidates[path]
-        is_helmfile = path in graph.layout.helmfiles.paths
-        if _is_deployed_in_all_revisions(graph, path, deployers):
-            deployers.claim(path, reach)
-        elif not reach.paths.isdisjoint(clusters) or _only_installs_app_of_apps(graph, path):
-            # Claim nothing, because the cluster or chart that it installs is the better root.
-            deployers.ambiguities.append(
-                guess_not_deployed(path, "it seems to bootstrap a cluster")
-            )
-        elif not is_helmfile and is_within(path, deployers.flux_directories):
-            deployers.claim(path, reach)  # `apps/draft/sync.yaml`, which no cluster lists
-            deployers.ambiguities.append(guess_not_deployed(path, "no Flux object refers to it"))
-        elif _is_chart_without_values(graph, path):
-            deployers.claim(path, reach)
-            deployers.ambiguities.append(
-                guess_not_deployed(path, "its values aren't in the repository")
-            )
-        else:
-            deployers.add_root(graph, path, reach)
+        if path not in graph.layout.helmfiles.paths:
+            # For a `live/root.yaml` that deploys `./live`, the root is that directory.
+            deployers.roots.append(graph.find_self_deployed_directory(path) or path)
+        if path in clusters or any(obj.kind == "Kustomization" for obj in graph.list_objects(path)):
+            deployers.flux_directories.update(_map_top_directories(path, reach.deployed).values())
     return deployers
 
 
+class _Role(NamedTuple):
+    is_root: bool = False
+    claims_paths: bool = True  # the paths that it deploys don't become roots
+    unused_because: str | None = None  # shown to the user, if it's left out on a guess
+
+
+def _classify_deployer(
+    graph: SourceGraph, path: str, reach: Reach, parts: set[str], earlier: _Deployers
+) -> _Role:
+    if path in earlier.clusters:
+        return _Role(is_root=True)
+    if path in parts and _has_deployed_reader(graph, path, earlier):
+        return _Role(claims_paths=False)
+    if _is_deployed_in_all_revisions(graph, path, earlier):
+        return _Role(is_root=False)
+
+    # The cluster or chart that it installs is the better root.
+    if not reach.paths.isdisjoint(earlier.clusters) or _only_installs_app_of_apps(graph, path):
+        return _Role(claims_paths=False, unused_because="it seems to bootstrap a cluster")
+    # For example `apps/draft/sync.yaml`, which no cluster lists.
+    if is_within(path, earlier.flux_directories) and path not in graph.layout.helmfiles.paths:
+        return _Role(unused_because="no Flux object refers to it")
+    if _is_chart_without_values(graph, path):
+        return _Role(unused_because="its values aren't in the repository")
+    return _Role(is_root=True)
+
+
 def _has_deployed_reader(graph: SourceGraph, path: str, deployers: _Deployers) -> bool:
-    """Return whether a path, or an overlay that builds on it, is already deployed."""
+    """Return whether a path, or a *reader* (an overlay that builds on it), is already deployed."""
     # Deploying `envs/staging` doesn't deploy production, even if it includes `envs/prod`.
     if is_base_of_other_environment(graph, path):
         return False
@@ -254,17 +259,6 @@ def _find_mostly_deployed(
     undeployed = {posixpath.dirname(path) if path in files else path for path in leaves}
     undeployed_counts = Counter(parent for path in undeployed for parent in list_parents(path))
     return {path for path, count in deployed_counts.items() if count > undeployed_counts[path]}
-
-
-def list_installable_charts(layout: RepositoryLayout) -> list[str]:
-    """Return the charts that aren't subcharts or libraries."""
-    return [
-        chart
-        for chart, text in layout.charts.items()
-        if layout.find_chart(chart) is None
-        and not has_field(text, "type", "library")
-        and not is_skipped(f"{chart}/Chart.yaml")
-    ]
 
 
 def _map_top_directories(root: str, paths: Iterable[str]) -> dict[str, str]:

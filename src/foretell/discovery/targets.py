@@ -30,7 +30,6 @@ from foretell.discovery.names import (
     read_names,
 )
 from foretell.discovery.overlays import read_overlay_names
-from foretell.discovery.roots import list_installable_charts
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.errors import InvalidRequest
@@ -49,7 +48,7 @@ def build_graph(
     """Return the graph and the URLs of the repository whose remote is `url`."""
     layout = read_layout(files)
     aliases = RepositoryAliases(layout, url, settings)
-    values_files = find_values_files(layout, list_installable_charts(layout))
+    values_files = find_values_files(layout)
     return SourceGraph(layout, aliases, values_files), aliases
 
 

@@ -12,6 +12,7 @@ import posixpath
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout, is_skipped
@@ -23,7 +24,7 @@ from foretell.discovery.names import (
     read_chart_name,
     read_values_environment,
 )
-from foretell.discovery.references import find_words
+from foretell.discovery.references import find_words, has_field
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.text.paths import list_parents
 
@@ -35,8 +36,15 @@ _SAMPLE_SIZE = 2
 """How many other files are read to confirm a convention such as `site: NAME`."""
 
 
-def find_values_files(layout: RepositoryLayout, charts: Sequence[str]) -> dict[str, list[str]]:
-    """Return the files that may have values for each of the charts."""
+def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
+    """Return the files that may have values for each chart that isn't a subchart or a library."""
+    charts = [
+        chart
+        for chart, text in layout.charts.items()
+        if layout.find_chart(chart) is None
+        and not has_field(text, "type", "library")
+        and not is_skipped(f"{chart}/Chart.yaml")
+    ]
     charts_by_name = defaultdict(list)
     for chart in charts:
         charts_by_name[read_chart_name(chart)].append(chart)
@@ -92,6 +100,11 @@ def _is_values_file_in(chart: str, file: str) -> bool:
     return "values" in path or bool(read_values_environment(path))
 
 
+class _NamedFile(NamedTuple):
+    path: str
+    name: str  # an environment such as `prod`, or a shared name such as `common`
+
+
 class EnvironmentFiles:
     """The values files of one chart, by environment.
 
@@ -101,18 +114,19 @@ class EnvironmentFiles:
 
     def __init__(self, files: RepositoryFiles, chart: str, candidates: Sequence[str]) -> None:
         self._chart = chart
-        self._names = _name_files(chart, candidates)
-        self._shared_files, sharing_ambiguities = _guess_shared_files(files, chart, self._names)
+        self._ranked = _rank_files(chart, candidates)
+        self._shared_files, sharing_ambiguities = _guess_shared_files(files, chart, self._ranked)
         self.ambiguities = [*sharing_ambiguities, *self._list_usage_ambiguities(files, candidates)]
 
     def list_files(self, revision: RevisionTree) -> dict[str, tuple[str, ...]]:
         """Return the files that each environment loads in a revision, in order."""
-        shared = [file for file in self._shared_files if file in revision.files]
+        shared = [file for file in self._shared_files if file.path in revision.files]
         files_by_environment: dict[str, tuple[str, ...]] = {}
-        for file, name in self._names.items():
-            if file in revision.files and file not in shared:
-                loaded_first = [other for other in shared if self._names[other] != name]
-                files_by_environment.setdefault(name, (*loaded_first, file))
+        for file in self._ranked:
+            has_better_file = file.name in files_by_environment
+            if file.path in revision.files and file not in shared and not has_better_file:
+                loaded_first = [other.path for other in shared if other.name != file.name]
+                files_by_environment[file.name] = (*loaded_first, file.path)
         return files_by_environment
 
     def _list_usage_ambiguities(
@@ -137,8 +151,8 @@ class EnvironmentFiles:
         return is_inside or "values" in file or read_chart_name(self._chart) in file.split("/")
 
 
-def _name_files(chart: str, candidates: Sequence[str]) -> dict[str, str]:
-    """Map files to names such as `prod` or `common`. For each name, the best file comes first."""
+def _rank_files(chart: str, candidates: Sequence[str]) -> list[_NamedFile]:
+    """Return the files whose path has a name, the likeliest values files first."""
     names = {}
     for file in candidates:
         name = read_values_environment(file.removeprefix(f"{chart}/"))
@@ -156,40 +170,42 @@ def _name_files(chart: str, candidates: Sequence[str]) -> dict[str, str]:
         patterns[file] = (prefix, suffix)
     counts = Counter(patterns.values())
     ranked = sorted(names, key=lambda file: (-counts[patterns[file]], "values" not in file))
-    return {file: names[file] for file in ranked}
+    return [_NamedFile(file, names[file]) for file in ranked]
 
 
 def _guess_shared_files(
-    files: RepositoryFiles, chart: str, names: Mapping[str, str]
-) -> tuple[list[str], list[Ambiguity]]:
+    files: RepositoryFiles, chart: str, ranked: Sequence[_NamedFile]
+) -> tuple[list[_NamedFile], list[Ambiguity]]:
     """Return the files that environments load before their own, and a question for each guess.
 
     `values-common.yaml` is guessed to be shared. `prod-eu` might load `values-prod.yaml` too, but
     the guess is that it doesn't.
     """
-    sample = [file for file, name in names.items() if not is_shared(name)][:_SAMPLE_SIZE]
+    names = {file.name for file in ranked}
+    sample = [file for file in ranked if not is_shared(file.name)][:_SAMPLE_SIZE]
     shared = []
     ambiguities = []
-    for file, name in names.items():
-        possible_users = set(names.values()) - {name}
-        if not is_shared(name):
-            possible_users = {other for other in possible_users if other.startswith(f"{name}-")}
+    for file in ranked:
+        if is_shared(file.name):
+            possible_users = names - {file.name}
+        else:
+            possible_users = {name for name in names if name.startswith(f"{file.name}-")}
         if not possible_users:
             continue
 
         # If `values-base.yaml` has `site: base`, just as `values-dev.yaml` has `site: dev`,
         # it's an ordinary environment.
-        if all(names[path] in find_words(files.read(path)) for path in (file, *sample)):
+        if all(name in find_words(files.read(path)) for path, name in (file, *sample)):
             continue
 
         # `base` can be a site next to `harbor` and `summit`, but hardly next to `dev` and `prod`.
-        is_site = name == "base" and not any(map(is_stage, possible_users))
-        is_loaded = is_shared(name) and not is_site
+        is_site = file.name == "base" and not any(map(is_stage, possible_users))
+        is_loaded = is_shared(file.name) and not is_site
         if is_loaded:
             shared.append(file)
         text = (
             f"Do other environments of {chart or 'the chart'}, such as {min(possible_users)}, also "
-            f"load {file}? The guess is {'yes' if is_loaded else 'no'}."
+            f"load {file.path}? The guess is {'yes' if is_loaded else 'no'}."
         )
-        ambiguities.append(Ambiguity(text, (file,), source=chart))
-    return sorted(shared, key=lambda file: names[file]), ambiguities
+        ambiguities.append(Ambiguity(text, (file.path,), source=chart))
+    return sorted(shared, key=lambda file: file.name), ambiguities
