@@ -15,7 +15,7 @@ from foretell.discovery.inventory import DEPLOYMENT_KEY
 from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
-from foretell.discovery.standalone import describe_assumption
+from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import LoadedInventory, add_items, matches_any_target
@@ -178,7 +178,7 @@ def add_discovered(
 
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
-        detail = describe_assumption(target.path, deployers=())
+        detail = describe_missing_deployer(target.path)
         return Assumption(AssumptionKind.NO_DEPLOYER, detail)
     if has_only_defaults(target, settings):
         return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))

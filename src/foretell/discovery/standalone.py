@@ -17,6 +17,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
@@ -60,7 +61,7 @@ def find_standalone_deployers(
         for manifest in sorted(graph.find_deployers(file)):
             if not matches_any(manifest, settings.exclude):
                 targets = build_targets_at(graph, manifest, settings)
-                sources += (_make_source(target, file, deployers=()) for target in targets)
+                sources += (_make_source_without_deployer(target, file) for target in targets)
 
     undeclared = [source for source in sources if not apps.is_listed(source.guess.path)]
     return collect_sources(undeclared, settings, aliases, splits_applications=True)
@@ -106,27 +107,33 @@ def _is_stray(graph: SourceGraph, file: str) -> bool:
 def _list_sources(
     graph: SourceGraph, file: str, uses: Sequence[SourceUse], settings: DiscoveryModel
 ) -> Iterator[StandaloneSource]:
-    deployed_paths = {path for use in uses for path in use.paths}
-    rendered_paths = {path for use in uses if not use.diagnostic for path in use.paths}
     unfollowed = [use for use in uses if use.diagnostic]
-
-    for path in sorted(graph.find_outermost_readers(file, stop_at=deployed_paths) - rendered_paths):
+    for path in sorted(_find_unrendered_readers(graph, file, uses)):
         if matches_any(path, settings.exclude):
             continue
 
         targets = build_targets_at(graph, path, settings)
-        if not unfollowed and _may_be_unused_values_file(graph, file, targets):
+        if unfollowed:
+            yield from _list_in_place_of_deployers(graph, file, path, targets, unfollowed)
+        elif _may_be_unused_values_file(graph, file, targets):
             yield from _list_with_values_file(graph, file, targets)
-            continue
+        else:
+            yield from (_make_source_without_deployer(target, file) for target in targets)
 
-        deployers = _select_likeliest_deployers(unfollowed, path)
-        exact_deployers = [use for use in deployers if path in use.paths]
-        for target in targets:
-            if target.is_chart and exact_deployers:
-                for use in exact_deployers:  # each may pass different values files
-                    yield _make_source(_with_deployer_values(graph, target, use), file, [use])
-            else:
-                yield _make_source(target, file, deployers)
+
+def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[SourceUse]) -> set[str]:
+    deployed = {path for use in uses for path in use.paths}
+    rendered = {path for use in uses if not use.diagnostic for path in use.paths}
+    return graph.find_outermost_readers(file, stop_at=deployed) - rendered
+
+
+def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
+    application = _name_application(target, file)
+    return StandaloneSource(target, application, describe_missing_deployer(target.path))
+
+
+def describe_missing_deployer(path: str) -> str:
+    return f"{path or '.'} was rendered on its own, because nothing is known to deploy it"
 
 
 def _may_be_unused_values_file(
@@ -163,52 +170,80 @@ def _list_with_values_file(
         yield StandaloneSource(guess, _name_application(guess, file), assumption, suggestion)
 
 
-def _select_likeliest_deployers(uses: Sequence[SourceUse], path: str) -> Sequence[SourceUse]:
-    """Return the best matches for a path. A template such as `apps/{{ name }}` can match many."""
+def _list_in_place_of_deployers(
+    graph: SourceGraph,
+    file: str,
+    path: str,
+    targets: Sequence[DiscoveredTarget],
+    unfollowed: Sequence[SourceUse],
+) -> Iterator[StandaloneSource]:
+    """Yield the targets of `path`, with the settings of the deployers that match it best."""
+    best = max(_match_path(use, path) for use in unfollowed)
+    likeliest = [use for use in unfollowed if _match_path(use, path) == best]
+    for target in targets:
+        if target.is_chart and best.is_exact:
+            # Each deployer's own values files replace the guessed ones.
+            existing = graph.layout.files.revisions[target.revision].files
+            for use in likeliest:
+                values_files = tuple(name for name in use.paths if name in existing)
+                release = replace(target, environment=_get_deployer_name(use), files=values_files)
+                yield _make_source_for_deployers(release, file, [use])
+        else:
+            yield _make_source_for_deployers(target, file, likeliest)
 
-    def rank(use: SourceUse) -> tuple[bool, ...]:
-        # `simplify` turns templates into globs. One with only wildcards is no evidence.
-        patterns = [pattern for pattern in map(simplify, use.paths) if pattern.strip("*/")]
-        matches_template = any(fnmatchcase(path, pattern) for pattern in patterns)
-        is_named_in_path = _get_deployer_name(use) in path.split("/")
-        return path in use.paths, matches_template, is_named_in_path
 
-    best = max(map(rank, uses), default=())
-    return [use for use in uses if rank(use) == best]
+class _PathMatch(NamedTuple):
+    """The evidence that a deployer deploys `apps/web`. Earlier fields outweigh later ones."""
+
+    is_exact: bool  # `path: apps/web`
+    fits_template: bool  # `path: apps/{{ name }}`
+    has_same_name: bool  # `Application/web`
+
+
+def _match_path(use: SourceUse, path: str) -> _PathMatch:
+    # `simplify` turns templates into globs. One with only wildcards is no evidence.
+    patterns = [pattern for pattern in map(simplify, use.paths) if pattern.strip("*/")]
+    return _PathMatch(
+        is_exact=path in use.paths,
+        fits_template=any(fnmatchcase(path, pattern) for pattern in patterns),
+        has_same_name=_get_deployer_name(use) in path.split("/"),
+    )
 
 
 def _get_deployer_name(use: SourceUse) -> str:
     return use.deployer.rpartition("/")[2]  # `web` in `Application/web`
 
 
-def _with_deployer_values(
-    graph: SourceGraph, target: DiscoveredTarget, use: SourceUse
-) -> DiscoveredTarget:
-    """Return a chart's target with the values files of its deployer, in place of guessed ones."""
-    existing_files = graph.layout.files.revisions[target.revision].files
-    values_files = tuple(path for path in use.paths if path in existing_files)
-    return replace(target, environment=_get_deployer_name(use), files=values_files)
-
-
-def _make_source(
-    target: DiscoveredTarget, file: str, deployers: Sequence[SourceUse]
+def _make_source_for_deployers(
+    target: DiscoveredTarget, file: str, uses: Sequence[SourceUse]
 ) -> StandaloneSource:
-    namespaces = {use.namespace for use in deployers if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
-    guess = replace(target, namespace=namespaces.pop() if len(namespaces) == 1 else "default")
+    """Return a source that stands in for one or more deployers that weren't followed."""
+    namespaces = {use.namespace for use in uses if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
+    namespace = namespaces.pop() if len(namespaces) == 1 else "default"
 
-    can_be_listed = all(use.is_replaced_by_listing for use in deployers)
-    suggestions = []
-    for diagnostic in filter(None, (use.diagnostic for use in deployers)):
+    can_be_listed = all(use.is_replaced_by_listing for use in uses)
+    suggestion = ""
+    problems: dict[str, str] = {}  # by deployer
+    for use in uses:
+        assert use.diagnostic
+        problems.setdefault(use.deployer, use.diagnostic.detail)
         # An entry in `discovery.apps` is more useful than a made-up list of Argo CD's clusters.
-        prefers_entry = can_be_listed and diagnostic.reason is Reason.UNKNOWN_CLUSTERS
-        if diagnostic.suggestion and not prefers_entry:
-            suggestions.append(diagnostic.suggestion)
+        prefers_entry = can_be_listed and use.diagnostic.reason is Reason.UNKNOWN_CLUSTERS
+        if not suggestion and not prefers_entry:
+            suggestion = use.diagnostic.suggestion
+
+    # They track another branch or a tag, whose name isn't a template.
+    if all(use.revision and "*" not in simplify(use.revision) for use in uses):
+        reason = f"and {describe_revisions(uses)}"
+    else:
+        deployers = sorted(problems)
+        reason = f"in place of {join_names(deployers, limit=1)}: {problems[deployers[0]]}"
 
     return StandaloneSource(
-        guess=guess,
+        guess=replace(target, namespace=namespace),
         application=_name_application(target, file),
-        assumption=describe_assumption(target.path, deployers),
-        suggestion=suggestions[0] if suggestions else "",
+        assumption=f"{target.path or '.'} was rendered on its own, {reason}",
+        suggestion=suggestion,
         can_be_listed=can_be_listed,
     )
 
@@ -225,20 +260,3 @@ def _name_application(target: DiscoveredTarget, file: str) -> str:
             if not (is_collection(name) or name in (target.environment, target.resource)):
                 return name
     return target.path or "."
-
-
-def describe_assumption(path: str, deployers: Sequence[SourceUse]) -> str:
-    """Explain why a path was rendered on its own, given the deployers that weren't followed."""
-    start = f"{path or '.'} was rendered on its own"
-    if not deployers:
-        return f"{start}, because nothing is known to deploy it"
-
-    # They track another branch or a tag, whose name isn't a template.
-    if all(use.revision and "*" not in simplify(use.revision) for use in deployers):
-        return f"{start}, and {describe_revisions(deployers)}"
-
-    titles = sorted({use.deployer for use in deployers})
-    reason = next(
-        use.diagnostic.detail for use in deployers if use.diagnostic and use.deployer == titles[0]
-    )
-    return f"{start}, in place of {join_names(titles, limit=1)}: {reason}"

@@ -87,19 +87,22 @@ class _SourceFinder:
         readers = {path for file in uses for path in self._graph.find_all_readers(file)}
         kustomizations = self._layout.kustomizations.keys() - self._layout.components
 
-        in_one_revision: list[DiscoveredTarget] = []
+        removed: list[DiscoveredTarget] = []
+        added: list[DiscoveredTarget] = []
         for path in readers & kustomizations:
             if is_skipped(f"{path}/") or self._is_deployment_known(path, deployed):
                 continue
             guesses = self._builder.build(path).targets
-            if len(guesses) == 1:
-                in_one_revision += guesses
+            revisions = [guess.revision for guess in guesses]
+            if revisions == [BASE]:
+                removed += guesses
+            elif revisions == [HEAD]:
+                added += guesses
 
-        removed = [guess for guess in in_one_revision if guess.revision == BASE]
-        added = [guess for guess in in_one_revision if guess.revision == HEAD]
         if len(removed) == len(added) == 1:
             suggestion = make_suggestion(**declare_path(added[0].path, _NOT_DEPLOYED))
             new = _make_source(added[0], suggestion)
+            # With the same names, the two are compared as one target.
             old_guess = replace(new.guess, path=removed[0].path, revision=BASE)
             yield new
             yield replace(new, guess=old_guess, new_path=new.guess.path)
@@ -172,17 +175,18 @@ class _SourceFinder:
 def _make_source(guess: DiscoveredTarget, suggestion: str) -> StandaloneSource:
     path = guess.path or "."
     if guess.files:
-        destination = guess.files[0]
-        render = f"{path} was rendered on its own with {destination}"
+        label = guess.files[0]
+        render = f"{path} was rendered on its own with {label}"
     elif guess.is_chart:
-        destination = "defaults"
+        label = "defaults"
         render = f"{path} was rendered on its own with its default values"
     else:
-        destination = path
+        label = path
         render = f"{path} was rendered on its own"
 
     assumption = f"{render}, in case you deploy it that way. No planned target gets this change"
-    guess = replace(guess, environment=destination, resource="")
+    # The real environment is unknown. The label takes its place, and keeps the renders distinct.
+    guess = replace(guess, environment=label, resource="")
     return StandaloneSource(
         guess, guess.deployment, assumption, suggestion, kind=AssumptionKind.UNPLANNED_SOURCE
     )
