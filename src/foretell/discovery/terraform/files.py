@@ -30,6 +30,7 @@ from foretell.text.paths import list_parents
 _MAY_BE_BACKEND = re.compile(r"\.hcl$|backend.{0,100}\.(?:conf|config|tfvars|tfvars\.json)$")
 _EXTENSION = re.compile(r"(?:\.\w++\.tfbackend|(?:\.auto)?\.tfvars(?:\.json)?|\.\w++)$")
 """Includes compound extensions, as in `prod.s3.tfbackend` and `prod.auto.tfvars.json`."""
+_WORD_SEPARATOR = re.compile(r"[/._-]")
 _GENERIC_WORD = re.compile(
     r"backends?|conf|configs?|envs?|environments?|inputs|main|params|remote|secrets?|settings"
     r"|base|common|defaults|global|shared"
@@ -117,13 +118,11 @@ def _select_modules(modules: list[str], stem: str) -> Iterator[str]:
     >>> list(_select_modules(["dev/dns", "prod/db", "prod/dns"], "vars/dns/prod"))
     ['prod/dns']
     """
-    # Dashes on both sides make the search match whole words only.
-    words = re.split(r"[/._-]", stem)
-    dashed_path = f"-{'-'.join(words)}-"
+    words = _WORD_SEPARATOR.split(stem)
     named_modules = []
     for module in modules:
-        dashed_name = re.sub("[._]", "-", posixpath.basename(module))
-        if f"-{dashed_name}-" in dashed_path:
+        name = _WORD_SEPARATOR.sub("-", posixpath.basename(module))
+        if f"-{name}-" in f"-{'-'.join(words)}-":  # whole words only: `db` isn't in `mongodb`
             named_modules.append(module)
 
     stages = set(filter(is_stage, words))
@@ -160,6 +159,7 @@ def _read_environment(stem: str, module: str) -> str:
     for segment in re.split(r"[/.]", stem):
         if segment in module_names:
             continue
+        # Each word keeps the separator in front of it, so `backend-eu_1` becomes `eu_1`.
         words = re.findall(r"([_-]?)([^_-]+)", segment)
         kept = [separator + word for separator, word in words if not _GENERIC_WORD.fullmatch(word)]
         name = "".join(kept).lstrip("_-")

@@ -11,7 +11,7 @@ A wrong guess would hide a change or invent a deletion. So a doubtful variant ge
 a question for the user, which makes its result Unknown until the inventory resolves it.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import cached_property
 
@@ -23,6 +23,9 @@ from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
+
+_UNNAMED_USE = WorkspaceUse()
+"""The module uses workspaces, but its code names none."""
 
 
 class VariantGuesser:
@@ -36,14 +39,17 @@ class VariantGuesser:
         self._modules = modules
         self._exclude = exclude
 
-    def guess(self, directory: str, revision: int, workspaces: Sequence[str]) -> list[StackVariant]:
-        """Return a module's variants. `workspaces` are those in `atlantis.yaml`, if any."""
+    def guess(
+        self, directory: str, revision: int, atlantis_workspaces: Sequence[str]
+    ) -> list[StackVariant]:
+        """Return a module's variants. Workspaces in `atlantis.yaml` override those in its code."""
         files = self._select_files(directory, revision)
-        variants = self._group_by_environment(directory, files)
-        if not workspaces:
-            variants = self._guess_workspaces(directory, revision, variants, files)
-        elif list(workspaces) != [DEFAULT_WORKSPACE]:
-            variants = _group_by_workspace(workspaces, files)
+        if not atlantis_workspaces:
+            variants = self._guess_without_atlantis(directory, revision, files)
+        elif list(atlantis_workspaces) == [DEFAULT_WORKSPACE]:
+            variants = self._group_by_environment(directory, files)
+        else:
+            variants = _group_by_workspace(atlantis_workspaces, files)
 
         # Without workspaces or backend files, `dev.tfvars` and `prod.tfvars` would share a state.
         states = {(variant.workspace, variant.backend_files) for variant in variants}
@@ -112,46 +118,35 @@ class VariantGuesser:
         other_variables = list_assigned(self._files, (file.path for file in other_files))
         return is_stage(name) or not variables.isdisjoint(other_variables)
 
-    def _guess_workspaces(
-        self,
-        directory: str,
-        revision: int,
-        variants: list[StackVariant],
-        files: Sequence[StackFile],
+    def _guess_without_atlantis(
+        self, directory: str, revision: int, files: Sequence[StackFile]
     ) -> list[StackVariant]:
-        """Return variants with workspaces, according to the code's use of `terraform.workspace`."""
-        oldest = min(self._directories.list_revisions(directory))
-        old_use = self._read_workspace_use(directory, oldest)
-        if old_use is None:
+        variants = self._group_by_environment(directory, files)
+        use = self._merge_workspace_uses(directory, revision)
+        if use is None:
             return variants
-
-        # A workspace still exists after a pull request removes its name from the code.
-        new_use = self._read_workspace_use(directory, revision) or old_use
-        workspaces = old_use.names | new_use.names
-        besides = f", besides {join_names(sorted(workspaces))}" if workspaces else ""
-        text = f"It uses `terraform.workspace`. Which workspaces does it have{besides}?"
-        unclear = [variant.with_ambiguity(text, resolved_by=("workspace",)) for variant in variants]
+        if self._has_environment_files(directory):
+            return _assign_workspaces(variants, use.names)
 
         # Only the code has names. The keys of `local.sizes[terraform.workspace]` are all possible
         # workspaces, whereas `terraform.workspace == "prod"` leaves the others open.
-        if not self._has_environment_files(directory):
-            by_workspace = _group_by_workspace(sorted(workspaces), files)
-            if old_use.are_all:
-                return by_workspace
-            return [variant for variant in by_workspace if variant.name] + unclear
+        by_workspace = _group_by_workspace(sorted(use.names), files)
+        if use.are_all:
+            return by_workspace
+        non_default = [variant for variant in by_workspace if variant.name]
+        return non_default + _flag_unknown_workspaces(variants, use.names)
 
-        # With `dev.s3.tfbackend` and `prod.s3.tfbackend`, both may use the default workspace.
-        if all(variant.name and variant.backend_files for variant in variants):
-            if workspaces == {DEFAULT_WORKSPACE}:
-                return variants
-            if not workspaces:
-                return unclear
+    def _merge_workspace_uses(self, directory: str, revision: int) -> WorkspaceUse | None:
+        """Return the workspace use of the module's oldest code, plus the names in `revision`.
 
-        # `prod.tfvars` is for the workspace `prod`, provided that every workspace has such a file.
-        environments = _list_environments(files)
-        if not environments or not workspaces <= {*environments, DEFAULT_WORKSPACE}:
-            return unclear
-        return [replace(variant, workspace=variant.name) for variant in variants]
+        Editing the code deletes no workspace, so a pull request can only add names.
+        """
+        oldest = min(self._directories.list_revisions(directory))
+        old_use = self._read_workspace_use(directory, oldest)
+        if old_use is None:
+            return None
+        new_use = self._read_workspace_use(directory, revision) or old_use
+        return replace(old_use, names=old_use.names | new_use.names)
 
     def _read_workspace_use(self, directory: str, revision: int) -> WorkspaceUse | None:
         """Return the workspaces that a module's code names, or None if it doesn't use any."""
@@ -162,15 +157,37 @@ class VariantGuesser:
         # Ignore the names in a called module such as `../lib`, because other stacks call it too.
         for module in self._directories.find_modules(directory, revision):
             if find_workspace_use(self._directories.read_code(module, revision)):
-                return WorkspaceUse()
+                return _UNNAMED_USE
 
         # This setting of the S3 backend only affects workspaces other than `default`.
         has_prefix = any("workspace_key_prefix" in text for text in code.values())
-        return WorkspaceUse() if has_prefix and self._has_environment_files(directory) else None
+        return _UNNAMED_USE if has_prefix and self._has_environment_files(directory) else None
 
     def _has_environment_files(self, directory: str) -> bool:
         """Check all revisions, so that adding a first `qa.tfvars` destroys no workspace."""
         return any(file.environment for file in self._files_by_module.get(directory, ()))
+
+
+def _assign_workspaces(variants: list[StackVariant], names_in_code: Set[str]) -> list[StackVariant]:
+    """Give each environment the workspace of the same name, unless there is reason for doubt."""
+    # With `dev.s3.tfbackend` and `prod.s3.tfbackend`, both may use the default workspace.
+    if all(variant.name and variant.backend_files for variant in variants):
+        if names_in_code == {DEFAULT_WORKSPACE}:
+            return variants
+        if not names_in_code:
+            return _flag_unknown_workspaces(variants, names_in_code)
+
+    # `prod.tfvars` is for the workspace `prod`, provided that every workspace has such a file.
+    environments = {variant.name for variant in variants if variant.name}
+    if environments and names_in_code <= {*environments, DEFAULT_WORKSPACE}:
+        return [replace(variant, workspace=variant.name) for variant in variants]
+    return _flag_unknown_workspaces(variants, names_in_code)
+
+
+def _flag_unknown_workspaces(variants: list[StackVariant], known: Set[str]) -> list[StackVariant]:
+    besides = f", besides {join_names(sorted(known))}" if known else ""
+    text = f"It uses `terraform.workspace`. Which workspaces does it have{besides}?"
+    return [variant.with_ambiguity(text, resolved_by=("workspace",)) for variant in variants]
 
 
 def _list_environments(files: Sequence[StackFile]) -> list[str]:
