@@ -30,7 +30,7 @@ class StackDirectories:
     def __init__(self, layout: RepositoryLayout) -> None:
         self.files = layout.files
         self.units = layout.units
-        self._root_modules = layout.root_modules - layout.units.modules
+        self._root_modules = layout.root_modules - layout.units.managed
         self._called_modules: dict[tuple[str, int], list[str]] = {}
 
     @cached_property

@@ -82,7 +82,7 @@ class RepositoryStackFinder:
     @cached_property
     def _candidates(self) -> set[str]:
         """The directories to plan if there is no list, before `discovery.exclude` applies."""
-        projects = self._atlantis_directories - self.directories.units.modules
+        projects = self._atlantis_directories - self.directories.units.managed
         paths = self.directories.likely | self.included | projects
         return {path for path in paths if self.directories.has_code(path)}
 
