@@ -58,29 +58,31 @@ class RepositoryAliases:
             if not is_skipped(file)
             for obj in objects
         )
-        certain = [str(url) for url in _parse_urls((*settings.repo_aliases, origin))]
+        configured = [str(url) for url in _parse_urls((*settings.repo_aliases, origin))]
         base_objects = list(_list_unpinned_base_objects(layout))
 
         candidates = {}
-        for url, users in _group_by_unknown_url(layout, base_objects, certain).items():
+        for url, users in _group_by_unknown_url(layout, base_objects, configured).items():
             is_external = _matches(url, settings.allowed_sources)
             if not is_external and _have_local_manifests(layout, users):
                 candidates[url] = [user.obj for user in users]
 
         # `flux bootstrap` commits the source `flux-system` to the repository that it points to.
-        for url, objects in candidates.items():
-            if any(obj.source == FLUX_SYSTEM for obj in objects) and not _matches(url, certain):
-                certain.append(str(url))
+        bootstrapped = [
+            url for url in candidates if any(obj.source == FLUX_SYSTEM for obj in candidates[url])
+        ]
+        certain = configured + _list_new_repositories(bootstrapped, known=configured)
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
         # certain alias, another URL with `apps/web` most likely is a different repository.
         local_objects = (obj for _, obj in base_objects if self._uses_alias(obj, certain))
         local_paths = _find_paths(layout, local_objects) if candidates else set()
-        self.assumed: list[str] = []
-        for url, objects in candidates.items():
-            is_known = _matches(url, (*certain, *self.assumed))
-            if not is_known and local_paths.isdisjoint(_find_paths(layout, objects)):
-                self.assumed.append(str(url))
+        plausible = [
+            url
+            for url in candidates
+            if local_paths.isdisjoint(_find_paths(layout, candidates[url]))
+        ]
+        self.assumed = _list_new_repositories(plausible, known=certain)
 
         source_names = [name for name in settings.repo_aliases if name.startswith("GitRepository/")]
         self.urls = certain + source_names
@@ -98,6 +100,15 @@ class RepositoryAliases:
         return any(_matches(url, aliases) for url in urls)
 
 
+def _list_new_repositories(urls: Iterable[Url], known: Sequence[str]) -> list[str]:
+    """Return one URL for each unknown repository, which may have both an SSH and an HTTPS one."""
+    new: list[str] = []
+    for url in urls:
+        if not _matches(url, (*known, *new)):
+            new.append(str(url))
+    return new
+
+
 def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInFile]:
     """Yield the objects of the base revision, except those that name a tag or a commit."""
     for file, objects in layout.gitops_objects.items():
@@ -110,7 +121,7 @@ def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInF
 
 
 def _group_by_unknown_url(
-    layout: RepositoryLayout, objects: Sequence[_ObjectInFile], aliases: Sequence[str]
+    layout: RepositoryLayout, base_objects: Sequence[_ObjectInFile], aliases: Sequence[str]
 ) -> dict[Url, list[_ObjectInFile]]:
     """Group the objects that use none of `aliases` by the URL that they deploy from."""
 
@@ -119,10 +130,10 @@ def _group_by_unknown_url(
         paths = layout.files.find(posixpath.join(chart, "values*.y*ml"))
         return [url for path in paths for url in find_values(_URL_KEYS, _read_base(layout, path))]
 
-    urls_by_source = _index_git_repositories(obj for _, obj in objects)
+    base_urls_by_source = _index_git_repositories(obj for _, obj in base_objects)
     groups = defaultdict(list)
-    for file, obj in objects:
-        texts = _list_source_urls(obj, urls_by_source)
+    for file, obj in base_objects:
+        texts = _list_source_urls(obj, base_urls_by_source)
         # In a chart, `repoURL: {{ .Values.repoUrl }}` was read as `*`.
         chart = layout.find_chart(file)
         if chart is not None and any("*" in text for text in texts):

@@ -52,14 +52,19 @@ def build_declared_targets(
         for revision in range(len(layout.files.revisions)):
             revision_guesses = [guess for guess in guesses if guess.revision == revision]
             for target in _apply_entry(builder.apps, path, revision_guesses):
-                if not (revision_apps and _has_file_of_other_revision(target, layout.files)):
+                if revision_apps and _has_file_of_other_revision(target, layout.files):
+                    # The change adds, renames or deletes a values file together with its entry.
+                    own_targets = _apply_entry(revision_apps[revision], path, revision_guesses)
+                    yield from _with_files_of_counterpart(target, own_targets)
+                else:
                     yield target
-                    continue
 
-                # The change adds, renames or deletes a values file together with its entry.
-                for counterpart in _apply_entry(revision_apps[revision], path, revision_guesses):
-                    if counterpart.names == target.names:
-                        yield replace(target, files=counterpart.files)
+
+def _with_files_of_counterpart(
+    target: DiscoveredTarget, others: Iterable[DiscoveredTarget]
+) -> list[DiscoveredTarget]:
+    """Take the files of the target with the same names. Without one, drop the target."""
+    return [replace(target, files=other.files) for other in others if other.names == target.names]
 
 
 def _has_file_of_other_revision(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
@@ -69,29 +74,28 @@ def _has_file_of_other_revision(target: DiscoveredTarget, files: RepositoryFiles
 
 def _apply_entry(
     apps: AppList, path: str, guesses: Sequence[DiscoveredTarget]
-) -> Iterator[DiscoveredTarget]:
-    """Yield the targets of a path's entry, given the guesses for that path in one revision."""
+) -> list[DiscoveredTarget]:
+    """Return the targets of a path's entry, given the guesses for that path in one revision."""
     entry = apps.deployed.get(path)
     if not (entry and guesses):
-        return
+        return []
 
-    used_files: set[str] = set()
-    may_lack_values = False
-    for environment in entry.environments:
-        layers = _OptionLayers(apps.defaults, entry, environment)
-        target = _make_target(layers, guesses)
-        yield target
-
-        used_files.update(target.files)
-        if not target.files and not any(map(_sets_values_files, layers)):
-            may_lack_values = True
+    options = [_OptionLayers(apps.defaults, entry, env) for env in entry.environments]
+    targets = [_make_target(layers, guesses) for layers in options]
+    are_values_known = all(
+        target.files or any(map(_sets_values_files, layers))
+        for target, layers in zip(targets, options, strict=True)
+    )
+    if are_values_known:
+        return targets
 
     # The environment `production` may mean `values-prod.yaml`. Until the entry sets `valuesFiles`,
     # keep the guess for that file, so that a change to it isn't hidden.
-    if may_lack_values:
-        for guess in guesses:
-            if not all(file in used_files or apps.is_undeployed(file) for file in guess.files):
-                yield guess
+    used_files = {file for target in targets for file in target.files}
+    for guess in guesses:
+        if any(file not in used_files and not apps.is_undeployed(file) for file in guess.files):
+            targets.append(guess)
+    return targets
 
 
 class _OptionLayers(NamedTuple):

@@ -9,7 +9,7 @@ A helmfile can be a Go template, which isn't valid YAML. So its text is searched
 
 import posixpath
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from foretell.discovery.names import PathNames, read_names
 from foretell.discovery.references import find_helmfile_paths, simplify
@@ -45,19 +45,7 @@ class Helmfiles:
         }
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
-
-        # Paths in a base are relative to each helmfile that includes it, and those in a nested
-        # helmfile to that file itself. Try all of these directories.
-        starts_by_part: dict[str, set[str]] = {}
-        for helmfile, parts in self._parts.items():
-            for part in parts:
-                starts = starts_by_part.setdefault(part, {posixpath.dirname(part)})
-                starts.add(posixpath.dirname(helmfile))
-
-        self.paths: dict[str, list[str]] = {}
-        for part, starts in starts_by_part.items():
-            patterns = find_helmfile_paths(files.read(part))
-            self.paths[part] = [join(start, path) for start in starts for path in patterns]
+        self.paths = _index_path_patterns(files, self._parts)
 
     def list_environments(self, root: str) -> dict[int, list[str]]:
         """Return the environments of a root, by the index of each revision that has the root."""
@@ -72,10 +60,10 @@ class Helmfiles:
         # helmfile deploys a file without environments only in `default`, even if its neighbors in
         # `helmfile.d` have some. Add `default` to all revisions, or else a pull request that
         # declares the first environment would seem to delete it.
-        sections = (
+        always_has_environments = all(declared.values()) and all(
             _list_sections("environments|bases", self._files.read(file)) for file in helmfiles
         )
-        if not all(declared.values()) or not all(sections):
+        if not always_has_environments:
             for names in declared.values():
                 names.add(DEFAULT_ENVIRONMENT)
         return {index: sorted(names) for index, names in declared.items()}
@@ -90,6 +78,24 @@ class Helmfiles:
         paths = (file_or_directory, *self._files.list_children(file_or_directory))
         suffixes = (".yaml", ".yml", ".gotmpl")
         return [file for file in paths if file in self._files.files and file.endswith(suffixes)]
+
+
+def _index_path_patterns(
+    files: RepositoryFiles, parts_by_helmfile: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    # Paths in a base are relative to each helmfile that includes it, and those in a nested
+    # helmfile to that file it Try all of these directories.
+    starts_by_part: dict[str, set[str]] = {}
+    for helmfile, parts in parts_by_helmfile.items():
+        for part in parts:
+            starts = starts_by_part.setdefault(part, {posixpath.dirname(part)})
+            starts.add(posixpath.dirname(helmfile))
+
+    paths = {}
+    for part, starts in starts_by_part.items():
+        patterns = find_helmfile_paths(files.read(part))
+        paths[part] = [join(start, path) for start in starts for path in patterns]
+    return paths
 
 
 def _is_helmfile(path: str, files: RepositoryFiles) -> bool:
@@ -121,8 +127,13 @@ def _find_root(file: str) -> str:
 
 
 def _list_sections(keys: str, text: str) -> list[str]:
-    """Return the text under each top-level key that matches the regular expression `keys`."""
-    return re.findall(rf"(?m)^(?:{keys}):(.*+(?>\n(?!\w|---).*+)*+)", text)
+    r"""Return the text under each top-level key that matches the regular expression `keys`.
+
+    >>> _list_sections("bases", "bases:\n- envs.yaml\nreleases: []")
+    ['\n- envs.yaml']
+    """
+    inner_line = r"\n(?!\w|---).*+"  # starts neither a top-level key nor a document
+    return re.findall(rf"(?m)^(?:{keys}):(.*+(?>{inner_line})*+)", text)
 
 
 def _read_environments(content: bytes) -> Iterator[str]:

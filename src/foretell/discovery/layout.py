@@ -81,7 +81,6 @@ class RepositoryLayout:
             posixpath.dirname(path) for path in paths if marks_root_module(path, files.read)
         }
 
-        # First pass: charts and kustomizations, which determine the role of the files in them.
         self.charts: dict[str, str] = {}
         self.kustomizations: dict[str, str] = {}
         self.components: set[str] = set()
@@ -93,18 +92,19 @@ class RepositoryLayout:
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(directory, path)
 
-        # Second pass: individual files.
-        self.programs = self._find_programs(paths)
-        self.manifests: list[str] = []
-        self.data_files: list[str] = []
+        self.programs = _find_programs(files, paths, self.charts.keys())
         self.gitops_objects: dict[str, list[GitOpsObject]] = {}
-        self.cluster_secrets: set[str] = set()
         for path in self.programs:
             if objects := list(find_gitops_objects(files.read(path))):
                 self.gitops_objects[path] = objects
+
+        self.manifests: list[str] = []
+        self.data_files: list[str] = []
+        self.cluster_secrets: set[str] = set()
+        packages = {*self.charts, *self.kustomizations}
         for path in paths:
             if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
-                self._add_yaml_file(path)
+                self._add_yaml_file(path, packages)
 
         self._mentioned_directories: dict[str, set[str]] = {}  # a cache, by file
 
@@ -126,35 +126,21 @@ class RepositoryLayout:
                 if path in self.files.paths and path != directory:
                     includes.setdefault(path, set()).update(revisions)
 
-    def _find_programs(self, paths: Sequence[str]) -> dict[str, Set[str]]:
-        programs: dict[str, Set[str]] = {}
-        for renderer in list_file_renderers():
-            candidates = [
-                path
-                for path in paths
-                if renderer.claims(path) and not is_skipped(path) and self.find_chart(path) is None
-            ]
-            programs |= renderer.recognize(self.files, candidates)
-        return programs
-
-    def _add_yaml_file(self, path: str) -> None:
+    def _add_yaml_file(self, path: str, packages: Set[str]) -> None:
         text = convert_json_documents(self.files.read(path))
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
         if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
             self.cluster_secrets.add(path)
-        if path in self.helmfiles.paths or not path.endswith(_YAML):
-            return
 
-        api_version = _API_VERSION.search(text)
-        if not api_version:
-            self.data_files.append(path)
-            return
-        if any(map(self.is_package, list_parents(path))) or _NOT_KUBERNETES.match(api_version[1]):
-            return
-        is_template = _TEMPLATE_LINE.search(text) or ("templates/" in path and "{{" in text)
-        if _METADATA.search(text) and not is_template:
-            self.manifests.append(path)
+        if path.endswith(_YAML) and path not in self.helmfiles.paths:
+            api_version = _API_VERSION.search(text)
+            if not api_version:
+                self.data_files.append(path)
+            elif packages.isdisjoint(list_parents(path)) and _is_manifest(
+                path, text, api_version[1]
+            ):
+                self.manifests.append(path)
 
     def is_package(self, directory: str) -> bool:
         """Return whether the directory is a chart or a kustomization."""
@@ -244,6 +230,27 @@ class RepositoryLayout:
             if kustomization is None or revisions >= self.files.list_revisions(kustomization):
                 paths.add(path)
         return paths
+
+
+def _find_programs(
+    files: RepositoryFiles, paths: Sequence[str], charts: Set[str]
+) -> dict[str, Set[str]]:
+    programs: dict[str, Set[str]] = {}
+    for renderer in list_file_renderers():
+        candidates = [
+            path
+            for path in filter(renderer.claims, paths)
+            if not is_skipped(path) and charts.isdisjoint(list_parents(path))
+        ]
+        programs |= renderer.recognize(files, candidates)
+    return programs
+
+
+def _is_manifest(path: str, text: str, api_group: str) -> bool:
+    if _NOT_KUBERNETES.match(api_group):
+        return False
+    is_template = _TEMPLATE_LINE.search(text) or ("templates/" in path and "{{" in text)
+    return bool(_METADATA.search(text)) and not is_template
 
 
 def is_skipped(file: str) -> bool:

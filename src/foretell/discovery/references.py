@@ -33,12 +33,18 @@ _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 # The target of a JSON patch, as in `{op: replace, path: /spec/path, value: ./apps/prod}`.
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
 _CLUSTERS_KEY = re.compile(r"\bclusters[\"']?:")
-# Captures one word, without its quotes.
+# Captures one word without its quotes, up to whitespace, a comma or a bracket.
 _SCALAR = r"[\"']?+([^\s\"',\]}{\[]++)"
-# The items in `- a` and `[a, b]`, but not the key in `- name: a`.
-_LIST_ITEM = re.compile(rf"(?:- |[\[,])\s{{0,80}}+{_SCALAR}(?<!:)(?![\"']?:)")
-# A path-like map value, list item or quoted string, but not a key.
-_WORD = re.compile(r"(?:[:,\[] *+|- ++|[\"'])((?:\./)?\w[\w./*-]*+)(?![\"']?:)")
+_LIST_ITEM = re.compile(
+    r"(?:- |[\[,])\s{0,80}+"  # the start of an item in `- a` or `[a, b]`
+    rf"{_SCALAR}"
+    r"(?<!:)(?![\"']?:)"  # not the key in `- name: a` or `- "name": a`
+)
+_WORD = re.compile(
+    r"(?:[:,\[] *+|- ++|[\"'])"  # the start of a map value, list item or quoted string
+    r"((?:\./)?\w[\w./*-]*+)"  # `apps/*` or `./web`, but not `/web` or `../web`
+    r"(?![\"']?:)"  # not a key
+)
 _KUSTOMIZATION_KEYS = "path|valuesFile|chartHome|env"
 _MAX_NAME_DISTANCE = 1000
 """How many characters after `metadata` or `sourceRef` are searched for its `name`."""
@@ -110,46 +116,48 @@ def _find_kind(document: str) -> str | None:
     return next((kind for kind in kinds if kind != "Kustomization"), "Kustomization")
 
 
-def _read_object(kind: str, document: str) -> GitOpsObject:
-    name = _find_name("metadata", document)
+def _read_object(kind: str, simplified: str) -> GitOpsObject:
+    name = _find_name("metadata", simplified)
     if kind == "GitRepository":
-        has_pin = bool(find_values("tag|commit|semver", document)) or "refs/tags/" in document
-        return GitOpsObject(kind, name, urls=tuple(find_values("url", document)), is_pinned=has_pin)
+        has_pin = bool(find_values("tag|commit|semver", simplified)) or "refs/tags/" in simplified
+        return GitOpsObject(
+            kind, name, urls=tuple(find_values("url", simplified)), is_pinned=has_pin
+        )
 
-    all_paths = _find_deployed_paths(kind, document)
+    all_paths = _find_deployed_paths(kind, simplified)
     # `apps/*` is a useful glob, but `*` and `*/*` would match everything.
     paths = [path for path in all_paths if "*" not in path or re.search(r"\w", path)]
-    revisions = find_values("targetRevision", document)
+    revisions = find_values("targetRevision", simplified)
     return GitOpsObject(
         kind,
         name,
-        urls=tuple(find_values("repoURL", document)),
-        source=_find_name("sourceRef", document),
+        urls=tuple(find_values("repoURL", simplified)),
+        source=_find_name("sourceRef", simplified),
         paths=tuple(paths),
-        values_and_components=tuple(_find_values_and_components(document, paths)),
+        values_and_components=tuple(_find_values_and_components(simplified, paths)),
         is_pinned=bool(revisions) and all(map(is_pinned, revisions)),
         has_computed_path=paths != all_paths,
-        has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(document)),
+        has_cluster_generator=kind == "ApplicationSet" and bool(_CLUSTERS_KEY.search(simplified)),
     )
 
 
-def _find_deployed_paths(kind: str, document: str) -> list[str]:
+def _find_deployed_paths(kind: str, simplified: str) -> list[str]:
     match kind:
         case "HelmRelease":  # with a HelmRepository, `chart` is a name and not a path
-            return find_values("chart", document) if "GitRepository" in document else []
+            return find_values("chart", simplified) if "GitRepository" in simplified else []
         case "ResourceSet":  # embeds Kustomizations and HelmReleases
-            keys = "path|chart" if "GitRepository" in document else "path"
-            return find_values(keys, document) if "sourceRef" in document else []
+            keys = "path|chart" if "GitRepository" in simplified else "path"
+            return find_values(keys, simplified) if "sourceRef" in simplified else []
         case "ArtifactGenerator":  # `from: "@repo/apps/web/**"`
-            return [origin.partition("/")[2] for origin in find_values("from", document)]
+            return [origin.partition("/")[2] for origin in find_values("from", simplified)]
         case "Kustomization":  # Flux reads `/apps` as `./apps`
-            return [path.lstrip("/") for path in find_values("path", document)]
+            return [path.lstrip("/") for path in find_values("path", simplified)]
         case _:
-            return find_values("path", document)
+            return find_values("path", simplified)
 
 
-def _find_values_and_components(document: str, directories: list[str]) -> Iterator[str]:
-    for value in _LIST_ITEM.findall(document):
+def _find_values_and_components(simplified: str, directories: list[str]) -> Iterator[str]:
+    for value in _LIST_ITEM.findall(simplified):
         if value.startswith("$"):  # `$values/envs/prod.yaml`, in a multi-source Application
             yield value.partition("/")[2]
         elif value.startswith("../") or value.endswith((".yaml", ".yml")):
@@ -181,9 +189,9 @@ def _add_git_directories(obj: GitOpsObject, document: str) -> GitOpsObject:
     return replace(obj, paths=paths, excluded=tuple(excluded), has_computed_path=False)
 
 
-def _find_name(key: str, document: str) -> str:
+def _find_name(key: str, simplified: str) -> str:
     """Return the first `name` after `key`, or an empty string."""
-    _, _, remainder = document.partition(key)
+    _, _, remainder = simplified.partition(key)
     names = find_values("name", remainder[:_MAX_NAME_DISTANCE])
     return names[0] if names else ""
 

@@ -6,7 +6,7 @@ The targets depend on which revisions list `deployments`:
     one        both use that list, so switching to or from discovery is no change
     neither    both are discovered with the base's settings, so a change can't exclude itself
 
-Nothing here runs a tool, or reads outside the two checkouts and their inventory paths.
+Nothing here runs a tool, or opens a file outside the two checkouts and their inventory paths.
 """
 
 import os
@@ -61,6 +61,9 @@ def read_inventories(
     notes = [f"warning: {warning}" for warning in list_load_warnings(new, head)]
     if base.inventory is None and head.inventory is not None:
         notes.append(f"{base.name} has no {head.inventory.name} yet, so both sides use the new one")
+        if new.lists_deployments:
+            old = _omit_missing_deployments(new, head.directory, base.directory)
+            return RevisionInventories(old, new, notes=tuple(notes))
         old = new
     for name in _find_changed_policies(old, new):
         notes.append(f"policy {name} changed: using the version at {base.name}, plus any new rules")
@@ -131,32 +134,33 @@ def pair_listed_inventories(
     base: LoadedInventory, head: LoadedInventory, base_directory: Path, head_directory: Path
 ) -> RevisionInventories:
     """Pair the inventories of two checkouts. If only one lists deployments, both use them."""
-    base_uses_head_file = base is head  # it has no inventory file of its own
-    if base_uses_head_file or not base.lists_deployments:
-        base = _borrow_deployments(base, base_directory, head, head_directory)
-    elif not head.lists_deployments:
-        head = _borrow_deployments(head, head_directory, base, base_directory)
+    if not base.lists_deployments:
+        borrowed = _omit_missing_deployments(head, head_directory, base_directory)
+        return RevisionInventories(_with_rules_of(base, borrowed), head)
+    if not head.lists_deployments:
+        borrowed = _omit_missing_deployments(base, base_directory, head_directory)
+        return RevisionInventories(base, _with_rules_of(head, borrowed))
     return RevisionInventories(base, head)
 
 
-def _borrow_deployments(
-    borrower: LoadedInventory, borrower_root: Path, lender: LoadedInventory, lender_root: Path
-) -> LoadedInventory:
-    """Return the lender's inventory, with the borrower's policies and approvers.
+def _with_rules_of(original: LoadedInventory, borrowed: LoadedInventory) -> LoadedInventory:
+    inventory = replace(borrowed.inventory, policies=original.inventory.policies)
+    return replace(borrowed, inventory=inventory, approvers=original.approvers)
 
-    It omits the deployments that use a path which only the lender has, such as a new chart.
-    """
-    inventory = lender.inventory
+
+def _omit_missing_deployments(
+    loaded: LoadedInventory, own_root: Path, other_root: Path
+) -> LoadedInventory:
+    """Omit the deployments that use a path which the other checkout lacks, such as a new chart."""
+    inventory = loaded.inventory
     deployments = []
     for deployment in inventory.deployments:
         configs = [
             merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
         ]
         # Each agent has its own keys, so any string that names an existing file counts as a path.
-        paths = (text for text in find_strings(configs) if os.path.exists(lender_root / text))
-        if all(os.path.exists(borrower_root / path) for path in paths):
+        paths = (text for text in find_strings(configs) if os.path.exists(own_root / text))
+        if all(os.path.exists(other_root / path) for path in paths):
             deployments.append(deployment)
 
-    policies = borrower.inventory.policies
-    inventory = replace(inventory, deployments=tuple(deployments), policies=policies)
-    return replace(lender, inventory=inventory, approvers=borrower.approvers)
+    return replace(loaded, inventory=replace(inventory, deployments=tuple(deployments)))
