@@ -224,3 +224,8 @@ def test_a_file_that_atlantis_does_not_pass_is_an_ambiguity(tmp_path: Path) -> N
         "atlantis.yaml": "projects: [{dir: db}]",
     }
     assert list_stacks(tmp_path, files) == ["db test.tfvars ?"]
+
+
+def test_a_shared_file_fits_an_environment_with_an_underscore(tmp_path: Path) -> None:
+    files = {"prod_eu/db/main.tf": BACKEND, "vars/prod_eu.tfvars": SIZE, "vars/dev.tfvars": SIZE}
+    assert list_stacks(tmp_path, files) == ["prod_eu/db ../../vars/prod_eu.tfvars"]

@@ -128,7 +128,8 @@ def _select_modules(modules: list[str], stem: str) -> Iterator[str]:
     stages = set(filter(is_stage, words))
     for module in named_modules or modules:
         environment = read_stack_names(module).environment
-        is_for_another_stage = stages and environment and environment.split("-")[0] not in stages
+        stage = _WORD_SEPARATOR.split(environment)[0]
+        is_for_another_stage = stages and environment and stage not in stages
         if not is_for_another_stage:
             yield module
 
