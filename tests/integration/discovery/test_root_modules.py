@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
+from foretell.discovery.terraform.atlantis import read_atlantis_config
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree, open_checkouts
 from foretell.terraform.graph.units import Unit, read_unit
 from tests.support.discovery import ATLANTIS, BACKEND, SIZE
 from tests.support.git import write_files
@@ -229,3 +230,9 @@ def test_a_file_that_atlantis_does_not_pass_is_an_ambiguity(tmp_path: Path) -> N
 def test_a_shared_file_fits_an_environment_with_an_underscore(tmp_path: Path) -> None:
     files = {"prod_eu/db/main.tf": BACKEND, "vars/prod_eu.tfvars": SIZE, "vars/dev.tfvars": SIZE}
     assert list_stacks(tmp_path, files) == ["prod_eu/db ../../vars/prod_eu.tfvars"]
+
+
+def test_atlantis_projects_keep_their_names_however_dir_is_spelled(tmp_path: Path) -> None:
+    write_files(tmp_path, {"atlantis.yaml": ATLANTIS.replace("workspace: america, ", "")})
+    projects = read_atlantis_config(RevisionTree(tmp_path)).projects["db"]
+    assert [project.name for project in projects] == ["eu", "us"]

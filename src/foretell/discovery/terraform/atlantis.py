@@ -45,6 +45,9 @@ class _Project(msgspec.Struct):
     workspace: str = DEFAULT_WORKSPACE
     workflow: str = ""
 
+    def __post_init__(self) -> None:
+        self.dir = join(self.dir)  # `./db` is `db`
+
 
 class _Config(msgspec.Struct):
     projects: list[_Project] | None = None
@@ -132,7 +135,7 @@ def read_atlantis_config(revision: RevisionTree) -> AtlantisConfig:
         for document in load_documents(content, source=ATLANTIS_FILE):
             config = msgspec.convert(document.value, _Config)
             for project in config.projects or ():
-                projects[join(project.dir)].append(_read_project(project, config))
+                projects[project.dir].append(_read_project(project, config))
     except InvalidRequest as error:
         return AtlantisConfig({}, error=error.message)
     except (msgspec.ValidationError, ValueError) as error:  # shlex rejects an unclosed quote
