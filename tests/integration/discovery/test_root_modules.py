@@ -236,3 +236,11 @@ def test_atlantis_projects_keep_their_names_however_dir_is_spelled(tmp_path: Pat
     write_files(tmp_path, {"atlantis.yaml": ATLANTIS.replace("workspace: america, ", "")})
     projects = read_atlantis_config(RevisionTree(tmp_path)).projects["db"]
     assert [project.name for project in projects] == ["eu", "us"]
+
+
+@pytest.mark.parametrize("comment", ["don't edit", "-var-file old.tfvars"])
+def test_a_shell_comment_in_an_atlantis_step_is_ignored(tmp_path: Path, comment: str) -> None:
+    steps = f"""[{{run: "true # {comment}"}}, {{run: "terraform plan -var 'a=b #c'"}}]"""
+    text = f"projects: [{{dir: db}}]\nworkflows: {{default: {{plan: {{steps: {steps}}}}}}}"
+    files = {"db/main.tf": BACKEND, "atlantis.yaml": text}
+    assert list_stacks(tmp_path, files) == ["db @default b #c"]

@@ -36,6 +36,8 @@ _SPACE_AFTER_FLAG = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) 
 _UNSUPPORTED_SETTING = re.compile(
     r"(?<![\w-])(?:TF_VAR_\w++|TF_WORKSPACE|--?(?:destroy|exclude|refresh-only|replace|target)\b)"
 )
+# Group 1 is quoted or escaped text, in which `#` starts no shell comment.
+_QUOTED_OR_COMMENT = re.compile(r"""(?s)('[^']*+'?|"(?:\\.|[^"\\])*+"?|\\.)|(?<!\S)#[^\n]*+""")
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
 
 
@@ -145,7 +147,8 @@ def read_atlantis_config(revision: RevisionTree) -> AtlantisConfig:
 
 def _read_project(project: _Project, config: _Config) -> AtlantisProject:
     steps = get_field(config.workflows, project.workflow or "default", "plan", "steps")
-    command = _expand_variables(" ".join(find_strings(steps)), project)
+    without_comments = (_QUOTED_OR_COMMENT.sub(r"\1", text) for text in find_strings(steps))
+    command = _expand_variables(" ".join(without_comments), project)
     return AtlantisProject(
         name=_name_project(project, config.projects or []),
         workspace=project.workspace,
