@@ -13,6 +13,7 @@ These are guesses, so they only choose which directories to plan. They never pro
 """
 
 import posixpath
+import re
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import RepositoryLayout
@@ -51,8 +52,11 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     # If `clusters/prod` or `envs/prod-eu` includes it, it's a base within its own environment.
     readers = graph.list_readers(path)
     relative_paths = [posixpath.relpath(reader, parent or ".") for reader in readers if reader]
-    if any(other.startswith("..") or name in other for other in relative_paths):
-        return False
+    for other in relative_paths:
+        is_outside_parent = other.startswith("..")
+        has_same_name = re.search(f"(?<!pre){re.escape(name)}", other)  # `preprod` isn't `prod`
+        if is_outside_parent or has_same_name:
+            return False
     return any(read_names(other).environment for other in relative_paths)
 
 
