@@ -21,6 +21,7 @@ from foretell.inventory.load import (
     LoadedInventory,
     load_inventory,
 )
+from foretell.inventory.load.check import find_targets
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.config_merge import merge_config
@@ -153,11 +154,12 @@ def _omit_missing_deployments(
 ) -> LoadedInventory:
     """Omit the deployments that use a path which the other checkout lacks, such as a new chart."""
     inventory = loaded.inventory
+    selections, _ = find_targets(inventory)
     deployments = []
     for deployment in inventory.deployments:
-        configs = [
-            merge_config(agent.config, deployment.job_agent_config) for agent in inventory.agents
-        ]
+        selection = selections.get(deployment.slug)  # None if a selector fails
+        agents = selection.agents if selection and selection.agents else inventory.agents
+        configs = [merge_config(agent.config, deployment.job_agent_config) for agent in agents]
         # Each agent has its own keys, so any string that names an existing file counts as a path.
         paths = (text for text in find_strings(configs) if os.path.exists(own_root / text))
         if all(os.path.exists(other_root / path) for path in paths):

@@ -694,3 +694,16 @@ def test_production_is_planned_if_a_deployed_preprod_includes_it(discover: Disco
     files["root.yaml"] = application("web", "deploy/preprod")
 
     assert list_paths(discover(files)) == ["deploy/prod", "root.yaml"]
+
+
+def test_a_new_chart_only_makes_the_deployments_of_its_agent_new(discover: Discover) -> None:
+    names = ("web", "db")
+    inventory = yaml.safe_load(LISTED) | {
+        "jobAgents": [{"name": name, "type": "helm", "config": {"chart": name}} for name in names],
+        "deployments": [
+            {"name": name, "jobAgentSelector": f"jobAgent.name == '{name}'"} for name in names
+        ],
+    }
+    inventories = discover(chart("web"), chart("db") | {"foretell.yaml": json.dumps(inventory)})
+
+    assert [deployment.slug for deployment in inventories.base.inventory.deployments] == ["web"]
