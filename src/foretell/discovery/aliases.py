@@ -68,9 +68,10 @@ class RepositoryAliases:
                 candidates[url] = [user.obj for user in users]
 
         # `flux bootstrap` commits the source `flux-system` to the repository that it points to.
-        bootstrapped = [
-            url for url in candidates if any(obj.source == FLUX_SYSTEM for obj in candidates[url])
-        ]
+        bootstrapped = []
+        for url, objects in candidates.items():
+            if any(obj.source == FLUX_SYSTEM for obj in objects):
+                bootstrapped.append(url)
         certain = configured + _list_new_repositories(bootstrapped, known=configured)
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
