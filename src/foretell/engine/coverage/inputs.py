@@ -89,85 +89,28 @@ _WITHOUT_OBJECTS = frozenset(
     }
 )
 
-_TOOL_FILES = tuple(
-    (input_type, re.compile(rf"\A(?:{names})"))
-    for input_type, names in (
-        (InputType.HELMFILE, r"helmfile.*\.(?:ya?ml|lock|d)|.*\.gotmpl"),
-        (InputType.HELM, r"Chart\.(?:yaml|lock)|\.helmignore"),
-        (InputType.KUSTOMIZE, r"kustomization\.ya?ml|Kustomization"),
-        (InputType.CUE, r".*\.cue|cue\.mod"),
-        (InputType.TERRAFORM, r".*\.(?:tf|tofu|tfvars)(?:\.json)?|.*\.tf(?:tpl|backend)"),
-        (InputType.TERRAFORM, r"\.terraform\.lock\.hcl"),
-        (InputType.TERRAGRUNT, r"terragrunt.*\.hcl"),
-        (InputType.COMPOSE, r"(?:docker-)?compose(?:\.\w+)?\.ya?ml"),
-        (InputType.OTHER_TOOL, r".*\.(?:bicep|bicepparam|dhall|hcl|k|nomad|pkl)"),
-        (InputType.OTHER_TOOL, r"Pulumi.*\.ya?ml|cdk\.json|cdktf\.json|cdk8s\.yaml"),
-    )
-)
-"""The files of each tool. They also mark a directory as one that the tool reads."""
-
-_TEST_OR_EDITOR_FILE = re.compile(
-    r"""(?:.*/)?(?: \.(?:devcontainer|vscode|idea|renovate) | node_modules
-                  | testdata | fixtures | \w*cassettes )/.*
-      | (?:tests|docs?/(?:.*/)?(?:examples?|samples?))/.*""",
-    re.VERBOSE,
-)
-_CHART_TEST_DIRECTORIES = ("ci", "test", "tests", "unittest", "unittests")
 _DOCS_OR_CI_FILE = re.compile(
     r"(?:docs?|(?:.*/)?\.(?:github|gitlab|gitea|forgejo|circleci|buildkite|woodpecker))/.*"
 )
-_HIDDEN_SETTINGS = re.compile(
-    r"""\.(?!argocd-source)[^./]*\.ya?ml
-      | (?:.*/)?\.(?!helmignore)[^./]*(?:\.(?!ya?ml)\w+)?""",
-    re.VERBOSE,
-)
-"""Dotfiles that usually configure development tools: YAML at the top level, and others anywhere.
-
-Hidden YAML in a subdirectory, such as `hosts/nas/.stacks.yaml`, may configure a deployment.
-"""
-_NO_INPUT_NAME = re.compile(
-    r""".*\.(?:md|mdx|rst|adoc|png|jpe?g|gif|svg|ico|pdf|drawio|example|sample)
-      | .*\.(?:md|rst)\.gotmpl
-      | (?:LICENSE|NOTICE|README|CHANGELOG|CODEOWNERS|OWNERS|Dockerfile|Containerfile)(?:[._-].*)?
-      | Makefile | Jenkinsfile | [Jj]ustfile | docker-bake\.hcl | .*\.(?:tftest|tofutest)\.hcl
-      | (?:Taskfile|mkdocs|codecov|catalog-info|skaffold|openapi|swagger|pnpm-\w+|lefthook)\.ya?ml
-      | (?:azure-pipelines|bitbucket-pipelines|cloudbuild|buildspec|ct)\.ya?ml
-      | renovate\.json5? | package(?:-lock)?\.json | go\.(?:mod|sum) | pyproject\.toml
-      | \.(?=\w*lint|[\w-]*ci|pre-commit|goreleaser|sops|terraform-docs)[\w-]*\.ya?ml""",
-    re.VERBOSE,
-)
-"""Documentation, and the settings of tools that deploy nothing."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
-_ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
-_VALUES_FILE = re.compile(r"(?=(?:.*[._-])?values[._-]).*\.(?:ya?ml|json)")
-_VALUES_PATH = re.compile(r"(?:^|[/._-])values[/._-]")
-_API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
-_API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
-_DEVELOPER_TOOL_API = re.compile(
-    r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/"
-)
-_COMPONENT_API = re.compile(r"(?:(?!kustomize)\w+\.config|apiserver|audit|kubeadm)\.k8s\.io/")
-_METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
 
 
 def classify_file(path: str, files: ComparedFiles) -> FileType | None:
     """Return the type of a file, or None if it isn't deployment input."""
-    name = posixpath.basename(path)
-    if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
-        return None
-    if _is_chart_test(path, files):
+    if _is_never_input(path, files):
         return None
 
-    if _HIDDEN_SETTINGS.fullmatch(path):
+    name = posixpath.basename(path)
+    if _is_settings_dotfile(path):
         # A dotfile needs strong evidence, such as an `apiVersion` or the name `.env`.
-        content_type = _classify_content(path, files)
-        is_weak_guess = content_type in (InputType.YAML, InputType.VALUES, InputType.HELM)
-        return None if is_weak_guess else content_type
+        guess = _classify_standalone_file(path, files)
+        is_weak_guess = guess in (InputType.YAML, InputType.VALUES, InputType.HELM)
+        return None if is_weak_guess else guess
 
     if _DOCS_OR_CI_FILE.fullmatch(path):
         # Most YAML here is unrelated. But `.gitlab/auto-deploy-values.yaml` is deployed, and so
         # may be a chart or kustomization in `docs/deploy/`.
-        if _VALUES_FILE.fullmatch(name):
+        if _is_values_name(name):
             return InputType.HELM
         nearby_tool = _find_tool_nearby(path, files)
         return nearby_tool if nearby_tool in (InputType.HELM, InputType.KUSTOMIZE) else None
@@ -181,7 +124,7 @@ def classify_file(path: str, files: ComparedFiles) -> FileType | None:
         return nearby_tool if nearby_tool is InputType.OTHER_TOOL else None
     if nearby_tool in (None, InputType.KUSTOMIZE) and _is_component_config(path, files):
         return None
-    return nearby_tool or _classify_content(path, files)
+    return nearby_tool or _classify_standalone_file(path, files)
 
 
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
@@ -211,6 +154,70 @@ def may_have_objects(input_type: FileType) -> bool:
     return input_type not in _WITHOUT_OBJECTS
 
 
+_TEST_OR_EDITOR_FILE = re.compile(
+    r"""(?:.*/)?(?: \.(?:devcontainer|vscode|idea|renovate) | node_modules
+                  | testdata | fixtures | \w*cassettes )/.*
+      | (?:tests|docs?/(?:.*/)?(?:examples?|samples?))/.*""",
+    re.VERBOSE,
+)
+_CHART_TEST_DIRECTORIES = ("ci", "test", "tests", "unittest", "unittests")
+_NO_INPUT_NAME = re.compile(
+    r""".*\.(?:md|mdx|rst|adoc|png|jpe?g|gif|svg|ico|pdf|drawio|example|sample)
+      | .*\.(?:md|rst)\.gotmpl
+      | (?:LICENSE|NOTICE|README|CHANGELOG|CODEOWNERS|OWNERS|Dockerfile|Containerfile)(?:[._-].*)?
+      | Makefile | Jenkinsfile | [Jj]ustfile | docker-bake\.hcl | .*\.(?:tftest|tofutest)\.hcl
+      | (?:Taskfile|mkdocs|codecov|catalog-info|skaffold|openapi|swagger|pnpm-\w+|lefthook)\.ya?ml
+      | (?:azure-pipelines|bitbucket-pipelines|cloudbuild|buildspec|ct)\.ya?ml
+      | renovate\.json5? | package(?:-lock)?\.json | go\.(?:mod|sum) | pyproject\.toml
+      | \.(?=\w*lint|[\w-]*ci|pre-commit|goreleaser|sops|terraform-docs)[\w-]*\.ya?ml""",
+    re.VERBOSE,
+)
+"""Documentation, and the settings of tools that deploy nothing."""
+
+
+def _is_never_input(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file is a test, documentation or a tool's settings, whatever it contains."""
+    if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(posixpath.basename(path)):
+        return True
+    # A chart's directories for helm-unittest and chart-testing, such as `charts/web/ci/`.
+    return any(
+        name in _CHART_TEST_DIRECTORIES and "Chart.yaml" in files.list_names(chart)
+        for chart, name in map(posixpath.split, list_parents(path))
+    )
+
+
+def _is_settings_dotfile(path: str) -> bool:
+    """Return whether a dotfile probably configures a development tool, as `.editorconfig` does."""
+    directory, name = posixpath.split(path)
+    match = re.fullmatch(r"\.([^.]*)(?:\.(\w+))?", name)  # `.STEM` or `.STEM.EXTENSION`
+    if match is None:
+        return False
+
+    stem, extension = match.groups("")
+    if extension in ("yaml", "yml") and directory == "":
+        return not stem.startswith("argocd-source")
+    # YAML in a subdirectory, such as `hosts/nas/.stacks.yaml`, may configure a deployment.
+    return not extension.startswith(("yaml", "yml")) and not stem.startswith("helmignore")
+
+
+_TOOL_FILES = tuple(
+    (input_type, re.compile(rf"\A(?:{names})"))
+    for input_type, names in (
+        (InputType.HELMFILE, r"helmfile.*\.(?:ya?ml|lock|d)|.*\.gotmpl"),
+        (InputType.HELM, r"Chart\.(?:yaml|lock)|\.helmignore"),
+        (InputType.KUSTOMIZE, r"kustomization\.ya?ml|Kustomization"),
+        (InputType.CUE, r".*\.cue|cue\.mod"),
+        (InputType.TERRAFORM, r".*\.(?:tf|tofu|tfvars)(?:\.json)?|.*\.tf(?:tpl|backend)"),
+        (InputType.TERRAFORM, r"\.terraform\.lock\.hcl"),
+        (InputType.TERRAGRUNT, r"terragrunt.*\.hcl"),
+        (InputType.COMPOSE, r"(?:docker-)?compose(?:\.\w+)?\.ya?ml"),
+        (InputType.OTHER_TOOL, r".*\.(?:bicep|bicepparam|dhall|hcl|k|nomad|pkl)"),
+        (InputType.OTHER_TOOL, r"Pulumi.*\.ya?ml|cdk\.json|cdktf\.json|cdk8s\.yaml"),
+    )
+)
+"""The files of each tool. They also mark a directory as one that the tool reads."""
+
+
 def _classify_name(name: str, files: ComparedFiles) -> FileType | None:
     tools = (tool for tool, pattern in _TOOL_FILES if pattern.fullmatch(name))
     return files.name_renderer(name) or next(tools, None)
@@ -230,7 +237,18 @@ def _find_tool_nearby(path: str, files: ComparedFiles) -> FileType | None:
     return None
 
 
-def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
+_ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
+_VALUES_WORD = re.compile(r"(?:^|[/._-])values[/._-]")
+_API_VERSION = re.compile(r"""(?<!\w)apiVersion["']? ?:|\bAWSTemplateFormatVersion\b""")
+_API_VERSION_VALUE = re.compile(r"""apiVersion["']? ?: *["']?(\S*)""")
+_DEVELOPER_TOOL_API = re.compile(
+    r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/"
+)
+_COMPONENT_API = re.compile(r"(?:(?!kustomize)\w+\.config|apiserver|audit|kubeadm)\.k8s\.io/")
+_METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
+
+
+def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | None:
     """Classify a file that belongs to no tool, by its content or by a conventional name."""
     name = posixpath.basename(path)
     if _ENV_FILE.fullmatch(name):
@@ -247,13 +265,17 @@ def _classify_content(path: str, files: ComparedFiles) -> InputType | None:
     is_yaml = "yaml" in extensions or "yml" in extensions
     is_application_source = "src" in path.split("/")  # `src/main/resources/application.yml`
     if is_yaml and not is_application_source:
-        return InputType.VALUES if _VALUES_PATH.search(path) else InputType.YAML
-    if _VALUES_FILE.fullmatch(name):  # `envs/prod/values.json`
+        return InputType.VALUES if _VALUES_WORD.search(path) else InputType.YAML
+    if _is_values_name(name):  # `envs/prod/values.json` or `src/values.yaml`
         return InputType.HELM
 
     # A chart at the top of the repository, which `_find_tool_nearby` skips.
     is_in_chart = path.startswith(("templates/", "charts/", "files/"))
     return InputType.HELM if is_in_chart and "Chart.yaml" in files.list_names("") else None
+
+
+def _is_values_name(name: str) -> bool:
+    return name.endswith((".yaml", ".yml", ".json")) and bool(_VALUES_WORD.search(name))
 
 
 def _is_component_config(path: str, files: ComparedFiles) -> bool:
@@ -277,11 +299,3 @@ def _is_chart_index(path: str, files: ComparedFiles) -> bool:
     old_text, new_text = files.read(path)
     text = f"\n{old_text}\n{new_text}"
     return "\nentries:" in text and "\ngenerated:" in text and "\nkind:" not in text
-
-
-def _is_chart_test(path: str, files: ComparedFiles) -> bool:
-    """Return whether a file is in a chart's directory for helm-unittest or chart-testing."""
-    return any(
-        name in _CHART_TEST_DIRECTORIES and "Chart.yaml" in files.list_names(chart)
-        for chart, name in map(posixpath.split, list_parents(path))
-    )

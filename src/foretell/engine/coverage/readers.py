@@ -28,100 +28,6 @@ from foretell.model.rollup import AgentRollup
 from foretell.model.state import TargetState
 
 
-class ReaderIndex:
-    """The readers of all finished plans.
-
-    Args:
-        all_inputs: All deployments of the repository. Those without a plan are *skipped*, for
-            example because `--deployment` selects another one.
-    """
-
-    def __init__(
-        self, plans: Sequence[PlanReport], all_inputs: Sequence[PlanInputs], files: ComparedFiles
-    ) -> None:
-        definitions = {
-            inputs.deployment.slug: _list_definitions(inputs, files) for inputs in all_inputs
-        }
-        skipped_slugs = definitions.keys() - {plan.deployment_slug for plan in plans}
-        self._skipped = [definition for slug in skipped_slugs for definition in definitions[slug]]
-
-        self._readers: list[TargetReader] = []
-        for plan in plans:
-            for rollup in plan.targets:
-                self._readers.extend(
-                    TargetReader(definitions[plan.deployment_slug], rollup.target, agent)
-                    for agent in rollup.agents
-                )
-
-        self._tracked_by_path = defaultdict[str, list[TargetReader]](list)
-        self._untracked: list[TargetReader] = []
-        for reader in self._readers:
-            evidence = reader.agent.invocation.evidence
-            if evidence.changed_files is not None:
-                for path in evidence.changed_files:
-                    self._tracked_by_path[path].append(reader)
-            elif evidence.is_affected:  # otherwise, its inputs are proven unchanged
-                self._untracked.append(reader)
-
-    def find_tracked(self, path: str, input_type: FileType | None) -> list["TargetReader"]:
-        """Return the readers that have reported reading the file."""
-        readers = self._tracked_by_path[path]
-        if input_type is InputType.KUSTOMIZE:
-            # The list of a failed helmfile is only a guess. It must not hide that a new
-            # `apps/web/new.yaml` is missing from `apps/web/kustomization.yaml`.
-            return [reader for reader in readers if not reader.is_failed_helmfile]
-        return list(readers)
-
-    def find_untracked(self, path: str) -> list["TargetReader"]:
-        """Return the untracked readers whose config names the file."""
-        return [reader for reader in self._untracked if reader.config_names(path)]
-
-    def list_crashed(self) -> list["TargetReader"]:
-        """Return the untracked readers that a bug or a machine failure has ended."""
-        return [reader for reader in self._untracked if reader.agent.invocation.has_crashed]
-
-    def belongs_to_skipped_deployment(self, path: str, input_type: FileType) -> bool:
-        """Return whether a skipped deployment may read a file that no planned config names."""
-        if not self._skipped or any(reader.config_names(path) for reader in self._readers):
-            return False
-        if input_type in INDIRECTLY_READ_TYPES:
-            return True  # only a render of the skipped deployments could rule it out
-        return any(paths.may_contain(path) for paths in self._skipped_paths)
-
-    @cached_property
-    def _skipped_paths(self) -> list[ConfigPaths]:
-        return [paths for definition in self._skipped for paths in definition.find_possible_paths()]
-
-
-@dataclass(frozen=True)
-class TargetReader:
-    """One agent of one target, with the definitions of the target's deployment."""
-
-    definitions: Sequence["_Definition"]
-    target: TargetState
-    agent: AgentRollup
-
-    @property
-    def is_failed_helmfile(self) -> bool:
-        return self.agent.invocation.agent.type == "helmfile" and self.agent.has_changes is None
-
-    def config_names(self, path: str) -> bool:
-        """Return whether the target's config names the file or a parent, in either revision."""
-        # A guessed pattern such as `envs/*.cue` must never be the basis of "No changes".
-        if self.agent.has_changes is False:
-            return any(paths.contains(path) for paths in self._config_paths)
-        return any(paths.may_contain(path) for paths in self._config_paths)
-
-    @cached_property
-    def _config_paths(self) -> list[ConfigPaths]:
-        agent_name = self.agent.invocation.agent.name
-        return [
-            paths
-            for definition in self.definitions
-            for paths in definition.find_target_paths(self.target, agent_name)
-        ]
-
-
 @dataclass(frozen=True)
 class _Definition:
     """A deployment as the inventory (`foretell.yaml`) of one revision defines it."""
@@ -153,6 +59,101 @@ class _Definition:
             else:
                 # The resources may belong to other deployments, so their values can't be used.
                 yield find_config_paths(self.deployment, agent, destination=None, files=self.files)
+
+
+@dataclass(frozen=True)
+class TargetReader:
+    """One agent of one target, with the definitions of the target's deployment."""
+
+    definitions: Sequence[_Definition]
+    target: TargetState
+    agent: AgentRollup
+
+    @property
+    def is_failed_helmfile(self) -> bool:
+        is_result_unknown = self.agent.has_changes is None
+        return is_result_unknown and self.agent.invocation.agent.type == "helmfile"
+
+    def config_covers(self, path: str) -> bool:
+        """Return whether the target's config names the file or a parent, in either revision."""
+        # A guessed pattern such as `envs/*.cue` must never be the basis of "No changes".
+        reports_no_changes = self.agent.has_changes is False
+        if reports_no_changes:
+            return any(paths.contains(path) for paths in self._config_paths)
+        return any(paths.may_contain(path) for paths in self._config_paths)
+
+    @cached_property
+    def _config_paths(self) -> list[ConfigPaths]:
+        agent_name = self.agent.invocation.agent.name
+        return [
+            paths
+            for definition in self.definitions
+            for paths in definition.find_target_paths(self.target, agent_name)
+        ]
+
+
+class ReaderIndex:
+    """The readers of all finished plans.
+
+    Args:
+        all_inputs: All deployments of the repository. Those without a plan are *skipped*, for
+            example because `--deployment` selects another one.
+    """
+
+    def __init__(
+        self, plans: Sequence[PlanReport], all_inputs: Sequence[PlanInputs], files: ComparedFiles
+    ) -> None:
+        definitions = {
+            inputs.deployment.slug: _list_definitions(inputs, files) for inputs in all_inputs
+        }
+        skipped_slugs = definitions.keys() - {plan.deployment_slug for plan in plans}
+        self._skipped = [definition for slug in skipped_slugs for definition in definitions[slug]]
+
+        self._readers: list[TargetReader] = []
+        self._tracked_by_path = defaultdict[str, list[TargetReader]](list)
+        self._untracked: list[TargetReader] = []
+        for plan in plans:
+            for rollup in plan.targets:
+                for agent in rollup.agents:
+                    self._add(TargetReader(definitions[plan.deployment_slug], rollup.target, agent))
+
+    def _add(self, reader: TargetReader) -> None:
+        self._readers.append(reader)
+        evidence = reader.agent.invocation.evidence
+        if evidence.changed_files is not None:
+            for path in evidence.changed_files:
+                self._tracked_by_path[path].append(reader)
+        elif evidence.is_affected:  # otherwise, its inputs are proven unchanged
+            self._untracked.append(reader)
+
+    def find_tracked(self, path: str, input_type: FileType | None) -> list[TargetReader]:
+        """Return the readers that have reported reading the file."""
+        readers = self._tracked_by_path[path]
+        if input_type is InputType.KUSTOMIZE:
+            # The list of a failed helmfile is only a guess. It must not hide that a new
+            # `apps/web/new.yaml` is missing from `apps/web/kustomization.yaml`.
+            return [reader for reader in readers if not reader.is_failed_helmfile]
+        return list(readers)
+
+    def find_untracked(self, path: str) -> list[TargetReader]:
+        """Return the untracked readers whose config names the file."""
+        return [reader for reader in self._untracked if reader.config_covers(path)]
+
+    def list_crashed(self) -> list[TargetReader]:
+        """Return the untracked readers that a bug or a machine failure has ended."""
+        return [reader for reader in self._untracked if reader.agent.invocation.has_crashed]
+
+    def belongs_to_skipped_deployment(self, path: str, input_type: FileType) -> bool:
+        """Return whether a skipped deployment may read a file that no planned config names."""
+        if not self._skipped or any(reader.config_covers(path) for reader in self._readers):
+            return False
+        if input_type in INDIRECTLY_READ_TYPES:
+            return True  # only a render of the skipped deployments could rule it out
+        return any(paths.may_contain(path) for paths in self._skipped_paths)
+
+    @cached_property
+    def _skipped_paths(self) -> list[ConfigPaths]:
+        return [paths for definition in self._skipped for paths in definition.find_possible_paths()]
 
 
 def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definition]:
