@@ -13,6 +13,7 @@ Config values that the request sets directly are neither rendered nor resolved.
 
 import re
 from collections.abc import Collection
+from dataclasses import replace
 from secrets import token_hex
 
 from foretell.engine.agent.interface import AgentTools
@@ -50,39 +51,47 @@ async def render_config(
     Raises:
         AgentRejected: A template is invalid, or a secret is missing.
     """
+    # The request's values pass through the renderer as random tokens, so they can't be templates.
     request_config, text_by_token = _escape_templates(side.request_config)
-
-    async def render_keys(keys: Collection[str], placeholders: Placeholders) -> JsonObject:
-        config: JsonObject = placeholders.replace_references(_pick(side.agent_config, keys))
-        if overrides := _pick(request_config, keys):
-            config = merge_config(config, overrides)
-        if not config:
-            return {}
-        return await _render_templates(config, side, tools, placeholders, version_keys=version_keys)
+    side = replace(side, request_config=request_config)
 
     connection_placeholders = ConnectionPlaceholders(tools.secrets)
-    output_placeholders = OutputPlaceholders(tools.secrets, tools.secret_key, workspace_id)
-    other_keys = {*side.agent_config, *request_config}.difference(connection_keys)
-
-    connection_config = await render_keys(connection_keys, connection_placeholders)
+    connection_config = await _render_keys(
+        connection_keys, side, tools, connection_placeholders, version_keys=version_keys
+    )
     connection = connection_placeholders.restore(connection_config)
-    other_config = await render_keys(other_keys, output_placeholders)
+
+    other_keys = {*side.agent_config, *request_config}.difference(connection_keys)
+    output_placeholders = OutputPlaceholders(tools.secrets, tools.secret_key, workspace_id)
+    other_config = await _render_keys(
+        other_keys, side, tools, output_placeholders, version_keys=version_keys
+    )
 
     rendered = {**connection.value, **other_config}
     unescaped = map_strings(rendered, lambda text: text_by_token.get(text, text))
     return ResolvedValue(unescaped, connection.secrets, output_placeholders.secret_by_placeholder)
 
 
-async def _render_templates(
-    config: JsonObject,
+async def _render_keys(
+    keys: Collection[str],
     side: Side,
     tools: AgentTools,
     placeholders: Placeholders,
     *,
     version_keys: Collection[str],
 ) -> JsonObject:
+    """Render some top-level keys of the config, with a placeholder for each secret."""
+    # Replace references before the merge, or a request could read a secret with `{env: NAME}`.
+    config: JsonObject = placeholders.replace_references(_pick(side.agent_config, keys))
+    if overrides := _pick(side.request_config, keys):
+        config = merge_config(config, overrides)
+    if not config:
+        return {}
+
+    # `check_protected_fields` needs a random version, which `template_child.render` makes of None.
+    version = None if side.version is UNKNOWN_VERSION else side.version.to_dict()
     templates = tools.templates
-    all_variables = _make_variables(side, side.version.to_dict(), side.variables, placeholders)
+    all_variables = _make_variables(side, version, side.variables, placeholders)
     if tools.settings.is_local:
         rendered: JsonObject = await templates.render(config, all_variables)
         return rendered
@@ -90,8 +99,9 @@ async def _render_templates(
     # API callers control the version, and the variables that they record for a deployed version.
     # Keys outside `version_keys` may hold URLs, paths and credentials, so they get only a safe tag
     # and the inventory's variables.
-    tag = side.version.tag
-    safe_version = {"tag": tag} if _SAFE_TAG.fullmatch(tag) else {}
+    safe_version = None
+    if version is not None:
+        safe_version = {"tag": side.version.tag} if _SAFE_TAG.fullmatch(side.version.tag) else {}
     safe_variables = _make_variables(side, safe_version, get_trusted_variables(side), placeholders)
     restricted_config = _pick(config, config.keys() - version_keys)
 
@@ -109,7 +119,7 @@ async def _render_templates(
 
 
 def _make_variables(
-    side: Side, version: JsonObject, variables: JsonObject, placeholders: Placeholders
+    side: Side, version: JsonObject | None, variables: JsonObject, placeholders: Placeholders
 ) -> JsonObject:
     # `version` comes from the request, so its secret references must stay unresolved.
     inventory_values = placeholders.replace_references(
@@ -120,10 +130,8 @@ def _make_variables(
             "variables": variables,
         }
     )
-    # `check_protected_fields` needs a random version, which `template_child.render` makes of None.
-    template_version = None if side.version is UNKNOWN_VERSION else version
-    release = {"version": template_version, "variables": inventory_values["variables"]}
-    return {**inventory_values, "version": template_version, "release": release}
+    release = {"version": version, "variables": inventory_values["variables"]}
+    return {**inventory_values, "version": version, "release": release}
 
 
 def _escape_templates(config: JsonObject) -> tuple[JsonObject, dict[str, str]]:

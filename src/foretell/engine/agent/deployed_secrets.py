@@ -13,7 +13,7 @@ In the second row, the secret was rotated. Its old value is unknown, so it's fou
 
 import re
 from base64 import b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.inventory.secrets import MaskedSecret
@@ -64,7 +64,8 @@ def _mask_known_secrets(text: str, proposed: str, placeholders: Mapping[str, Mas
         secret = placeholders[placeholder].value
         # A request could override the field, so that the diff shows the secret as the old value.
         may_be_overridden = len(secret) >= _MIN_SECRET_LENGTH and secret not in proposed
-        if placeholder in proposed or may_be_overridden or _DISTINCTIVE_SECRET.fullmatch(secret):
+        is_expected_here = placeholder in proposed
+        if is_expected_here or may_be_overridden or _DISTINCTIVE_SECRET.fullmatch(secret):
             text = text.replace(secret, placeholder)
     return text
 
@@ -75,30 +76,48 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     if text == proposed or not used:
         return text
 
-    def find_placeholders(line: str) -> frozenset[str]:
-        return frozenset(placeholder for placeholder in used if placeholder in line)
+    secret_lines = _SecretLines(proposed, used)
+    masked = []
+    for line in text.split("\n"):
+        prefix = secret_lines.find_rotated_prefix(line)
+        masked.append(line if prefix is None else prefix + _ROTATED_SECRET_PLACEHOLDER)
+    return "\n".join(masked)
 
-    # The placeholders of each proposed line, by the text before the first of them.
-    expected_by_prefix: dict[str, set[frozenset[str]]] = {}
-    for line in proposed.split("\n"):
-        if expected := find_placeholders(line):
-            prefix = line[: min(map(line.find, expected))]
-            expected_by_prefix.setdefault(prefix, set()).add(expected)
-    if "\n" in proposed:
-        expected_by_prefix.pop("", None)  # an empty prefix would match every line
-    # Looking prefixes up by length avoids comparing every line with every prefix.
-    lengths = sorted(set(map(len, expected_by_prefix)))
 
-    def mask_line(line: str) -> str:
-        prefixes = [line[:length] for length in lengths if line[:length] in expected_by_prefix]
+class _SecretLines:
+    """The proposed lines that have placeholders, indexed by the *prefix* before the first one.
+
+    >>> lines = _SecretLines("db://USER:PASSWORD@host", ["USER", "PASSWORD"])
+    >>> lines.find_rotated_prefix("db://USER:hunter-1@host")
+    'db://'
+    >>> lines.find_rotated_prefix("db://USER:PASSWORD@old-host") is None
+    True
+    """
+
+    def __init__(self, proposed: str, placeholders: Sequence[str]) -> None:
+        self._placeholders = placeholders
+        # Several lines can share a prefix, and each expects its own set of placeholders.
+        self._expected: dict[str, set[frozenset[str]]] = {}
+        for line in proposed.split("\n"):
+            if expected := self._find_placeholders(line):
+                prefix = line[: min(map(line.find, expected))]
+                self._expected.setdefault(prefix, set()).add(expected)
+        if "\n" in proposed:
+            self._expected.pop("", None)  # an empty prefix would match every line
+        # Looking prefixes up by length avoids comparing every line with every prefix.
+        self._lengths = sorted(set(map(len, self._expected)))
+
+    def find_rotated_prefix(self, line: str) -> str | None:
+        """Return the shortest prefix of a deployed line, if it lacks an expected placeholder."""
+        prefixes = [line[:length] for length in self._lengths if line[:length] in self._expected]
         if not prefixes:
-            return line
+            return None
 
-        # One placeholder isn't enough: in `db://<user>:<password>`, either may have been rotated.
-        present = find_placeholders(line)
+        present = self._find_placeholders(line)
         for prefix in prefixes:
-            if any(expected <= present for expected in expected_by_prefix[prefix]):
-                return line
-        return min(prefixes, key=len) + _ROTATED_SECRET_PLACEHOLDER
+            if any(expected <= present for expected in self._expected[prefix]):
+                return None
+        return min(prefixes, key=len)
 
-    return "\n".join(map(mask_line, text.split("\n")))
+    def _find_placeholders(self, line: str) -> frozenset[str]:
+        return frozenset(placeholder for placeholder in self._placeholders if placeholder in line)
