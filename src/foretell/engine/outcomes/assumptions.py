@@ -8,6 +8,12 @@ That shows the change, but proves nothing, because the real deployer may add val
 - Mandatory policy rules treat it as incomplete input.
 - A render error makes it unknown instead of failed. Only a *certain* error blocks, which no
   deployer could avoid, such as a syntax error.
+
+The kind of assumption decides how far this applies:
+
+    DEFAULT_VALUES   not at all: a chart's defaults are a real use of it, so it gets only a note
+    NO_DEPLOYER      to the directory's own objects: the applications in it have real deployers
+    all others       to the outcome and each of its applications
 """
 
 from dataclasses import replace
@@ -38,22 +44,15 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
         return response
     if assumption.kind is AssumptionKind.DEFAULT_VALUES:
         return _add_defaults_note(response, assumption)
-
-    # The assumption may have caused an error, but it never excuses a crash.
-    if isinstance(response, Done):
-        done = response
-    elif response.status is Status.ERRORED and response.reason not in CRASH_REASONS:
-        done = Done((_NOT_RENDERED,), failure=response.message)
-    else:
+    if _must_keep_failure(response, assumption, context):
         return response
 
+    done = (
+        response if isinstance(response, Done) else Done((_NOT_RENDERED,), failure=response.message)
+    )
     if assumption.kind is AssumptionKind.NO_DEPLOYER:
-        # Only the directory's own objects are assumed: the applications in it have real deployers.
-        if done.failure and context.has_mandatory_rules:
-            return response  # the error stays an error
-        if done.failure or any(result.resources for result in done.results):
-            return _mark_as_assumed(done, assumption, context)
-        return response
+        has_own_outcome = done.failure or any(result.resources for result in done.results)
+        return _mark_as_assumed(done, assumption, context) if has_own_outcome else response
 
     applications = {
         name: _mark_as_assumed(application, assumption, context)
@@ -62,8 +61,20 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     return replace(_mark_as_assumed(done, assumption, context), applications=applications)
 
 
+def _must_keep_failure(
+    response: Done | FinalStatus, assumption: Assumption, context: DispatchContext
+) -> bool:
+    """Return whether the response is a failure that the assumption doesn't excuse."""
+    is_strict = assumption.kind is AssumptionKind.NO_DEPLOYER and context.has_mandatory_rules
+    if isinstance(response, Done):
+        return is_strict and bool(response.failure)
+
+    # An assumption can cause a render error, but not a crash or an unsupported target.
+    is_render_error = response.status is Status.ERRORED and response.reason not in CRASH_REASONS
+    return is_strict or not is_render_error
+
+
 def _add_defaults_note(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:
-    """Add only a note. Default values are a real use of a chart, so errors and findings count."""
     if not (isinstance(response, Done) and response.is_affected):
         return response
     diagnostic = Diagnostic(Reason.DEFAULT_VALUES, assumption.detail, is_preexisting=True)
@@ -124,6 +135,6 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     )
     findings = [Finding(severity, Check.RENDER_ERROR.value, "", "", error) for error in errors]
 
-    first, *others = done.results
+    first, *others = done.results  # `invoke` rejects an outcome without results
     first = replace(first, findings=sort_findings((*first.findings, *findings)))
     return replace(done, results=(first, *others))

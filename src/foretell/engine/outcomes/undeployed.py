@@ -8,9 +8,6 @@ main, then every pull request shows main's changes, even one that only edits the
 So for the webhook's plans, the agent also compares the pull request with its target branch. If the
 two are provably equal for a cluster or application, it's *exempt*: it keeps its diff, but none of
 its rules, findings or errors block the check. Without a proof, it's evaluated as usual.
-
-Throughout this module, `response` and `outcome` are diffs against the deployed version, and
-`comparison` is the diff against the target branch.
 """
 
 import asyncio
@@ -40,15 +37,15 @@ async def exempt_undeployed_changes(
     if not _needs_comparison(invocation, response):
         return response
 
-    comparison = await _compare_with_target_branch(agents, invocation.context)
-    if comparison is None or not all(map(_is_complete, _list_outcomes(comparison))):
+    vs_branch = await _compare_with_target_branch(agents, invocation.context)
+    if vs_branch is None or not all(map(_is_conclusive, _list_outcomes(vs_branch))):
         return response
 
     if isinstance(response, Done):
-        return _exempt_unchanged_applications(response, comparison)
+        return _exempt_unchanged_applications(vs_deployed=response, vs_branch=vs_branch)
 
     # The plan has failed, which isn't the pull request's fault if it changes nothing here.
-    if all(map(_is_unchanged, _list_outcomes(comparison))):
+    if all(map(_is_unchanged, _list_outcomes(vs_branch))):
         unknown = KindResult(UNRENDERED, "", "", has_changes=None)
         return _exempt(Done((unknown,), failure=response.message))
     return response
@@ -100,49 +97,55 @@ def _make_branch_context(context: DispatchContext) -> DispatchContext:
     return replace(context, current=replace(side, version=version, is_merge_base=True))
 
 
-def _exempt_unchanged_applications(response: Done, comparison: Done) -> Done:
+def _exempt_unchanged_applications(*, vs_deployed: Done, vs_branch: Done) -> Done:
+    """Return `vs_deployed`, in which each outcome that is unchanged in `vs_branch` is exempt."""
     # The target branch may have moved an object to another application. The two comparisons then
     # list it under different names, so the objects are matched too.
-    changed_objects = set[str]()
-    for outcome in _list_outcomes(comparison):
-        changed_objects |= _list_changed_objects(outcome)
+    changed_by_pull_request = set[str]()
+    for outcome in _list_outcomes(vs_branch):
+        changed_by_pull_request |= _list_changed_objects(outcome)
 
-    def exempt_if_unchanged(outcome: Done, counterpart: Done) -> Done:
-        objects = _list_changed_objects(outcome)
-        if _is_unchanged(counterpart) and changed_objects.isdisjoint(objects):
-            return _exempt(outcome)
-        return _accept_unreachable_sources(outcome, counterpart)
+    def reconcile(*, vs_deployed: Done, vs_branch: Done) -> Done:
+        objects = _list_changed_objects(vs_deployed)
+        if _is_unchanged(vs_branch) and changed_by_pull_request.isdisjoint(objects):
+            return _exempt(vs_deployed)
+        return _accept_unreachable_sources(vs_deployed=vs_deployed, vs_branch=vs_branch)
 
-    # The comparison is complete, so it omits only applications that the pull request doesn't reach.
+    # `vs_branch` is conclusive, so it omits only applications that the pull request doesn't reach.
     applications = {
-        name: exempt_if_unchanged(outcome, comparison.applications.get(name, EQUAL_INPUTS))
-        for name, outcome in response.applications.items()
+        name: reconcile(
+            vs_deployed=outcome, vs_branch=vs_branch.applications.get(name, EQUAL_INPUTS)
+        )
+        for name, outcome in vs_deployed.applications.items()
     }
-    return replace(exempt_if_unchanged(response, comparison), applications=applications)
+    cluster = reconcile(vs_deployed=vs_deployed, vs_branch=vs_branch)
+    return replace(cluster, applications=applications)
 
 
-def _accept_unreachable_sources(outcome: Done, comparison: Done) -> Done:
+def _accept_unreachable_sources(*, vs_deployed: Done, vs_branch: Done) -> Done:
     """Mark download failures as pre-existing, if the pull request only changes something else.
 
     Otherwise, while one chart's host is down, mandatory rules would deny every change beside that
-    chart as incomplete. The comparison is complete, so it didn't need the unreachable chart.
+    chart as incomplete. `vs_branch` is conclusive, so it didn't need the unreachable chart.
     """
-    reasons = {diagnostic.reason for diagnostic in outcome.diagnostics if _limits_rules(diagnostic)}
+    reasons = {
+        diagnostic.reason for diagnostic in vs_deployed.diagnostics if _limits_rules(diagnostic)
+    }
     if reasons != {Reason.NOT_FETCHED}:
-        return outcome
+        return vs_deployed
 
-    # The rules evaluate `outcome`, so it must have every object that the pull request changes.
-    changed_objects = _list_changed_objects(comparison)
-    if not changed_objects or not changed_objects.issubset(_list_changed_objects(outcome)):
-        return outcome
+    # The rules evaluate `vs_deployed`, so it must have every object that the pull request changes.
+    changed_objects = _list_changed_objects(vs_branch)
+    if not changed_objects or not changed_objects.issubset(_list_changed_objects(vs_deployed)):
+        return vs_deployed
 
     diagnostics = [
         replace(diagnostic, is_preexisting=True) if _limits_rules(diagnostic) else diagnostic
-        for diagnostic in outcome.diagnostics
+        for diagnostic in vs_deployed.diagnostics
     ]
-    results = [result for result in outcome.results if result.kind != UNRENDERED]
+    results = [result for result in vs_deployed.results if result.kind != UNRENDERED]
     return replace(
-        outcome, results=tuple(results), diagnostics=tuple(diagnostics), is_input_complete=True
+        vs_deployed, results=tuple(results), diagnostics=tuple(diagnostics), is_input_complete=True
     )
 
 
@@ -169,12 +172,12 @@ def _exempt(outcome: Done) -> Done:
     )
 
 
-def _is_complete(comparison: Done) -> bool:
+def _is_conclusive(vs_branch: Done) -> bool:
     """Return whether a comparison with the target branch covers every affected object."""
-    if not comparison.is_affected:
+    if not vs_branch.is_affected:
         return True
-    is_limited = any(map(_limits_rules, comparison.diagnostics))
-    return comparison.is_complete and not comparison.failure and not is_limited
+    is_limited = any(map(_limits_rules, vs_branch.diagnostics))
+    return vs_branch.is_complete and not vs_branch.failure and not is_limited
 
 
 def _limits_rules(diagnostic: Diagnostic) -> bool:
@@ -182,9 +185,9 @@ def _limits_rules(diagnostic: Diagnostic) -> bool:
     return is_unknown([diagnostic]) or diagnostic.is_assumption
 
 
-def _is_unchanged(comparison: Done) -> bool:
-    """Return whether a complete comparison found equal inputs, or equal renders."""
-    return not comparison.is_affected or all(map(_has_identical_renders, comparison.results))
+def _is_unchanged(vs_branch: Done) -> bool:
+    """Return whether a conclusive comparison found equal inputs, or equal renders."""
+    return not vs_branch.is_affected or all(map(_has_identical_renders, vs_branch.results))
 
 
 def _has_identical_renders(result: KindResult) -> bool:
