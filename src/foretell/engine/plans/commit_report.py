@@ -21,12 +21,12 @@ class HeadReport:
     """The report on a pull request's head.
 
     Attributes:
-        is_complete: Whether all automatic plans have been submitted. They may still be running.
+        all_submitted: Whether all automatic plans have been submitted. They may still be running.
         needs_comment: Whether to create a comment if there is none yet.
     """
 
     report: CommitReport
-    is_complete: bool
+    all_submitted: bool
     needs_comment: bool
 
 
@@ -42,32 +42,29 @@ async def load_head_report(
         return None
 
     commits = []
-    deployment_reports: list[tuple[Plan, PlanReport]] = []
+    has_noteworthy_plan = False
     for head_plan in plans:
         if stored := await tx.get_report(head_plan.id):
             stored = replace(stored, url=make_url(stored), github=None, push=None)
             commit = await load_commit_report(tx, head_plan, stored)
             commits.append(commit)
-            # The plan of a whole repository has reports for several deployments.
-            deployment_reports.extend((head_plan, report) for report in commit.plans)
-    report = _merge_reports(plan.request, commits)
+            has_noteworthy_plan = has_noteworthy_plan or _is_noteworthy(head_plan, commit)
 
-    is_complete = await _has_all_plans(tx, plan, plans)
-    lists_changed_files = any(commit.lists_files for commit in commits)
-    if lists_changed_files and not report.is_computing:
-        report = replace(report, risk=assess_risk(replace(report, is_whole=is_complete)))
+    all_submitted = await _has_all_plans(tx, plan, plans)
+    merged = _merge_reports(plan.request, commits, all_submitted=all_submitted)
 
     # A single deployment gets a comment even for "No changes".
-    is_single_result = is_complete and len(report.plans) == 1 and not report.is_computing
-    is_noteworthy = report.has_unplanned_changes or any(
-        _needs_comment(head_plan, deployment) for head_plan, deployment in deployment_reports
-    )
-    return HeadReport(report, is_complete, needs_comment=is_single_result or is_noteworthy)
+    is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
+    should_comment = is_single_result or has_noteworthy_plan or merged.has_unplanned_changes
+    return HeadReport(merged, all_submitted=all_submitted, needs_comment=should_comment)
 
 
-def _merge_reports(request: PlanRequest, commits: Sequence[CommitReport]) -> CommitReport:
+def _merge_reports(
+    request: PlanRequest, commits: Sequence[CommitReport], *, all_submitted: bool
+) -> CommitReport:
+    """Combine the reports. Rates the risk if they are finished, and list the changed files."""
     reports = [report for commit in commits for report in commit.plans]
-    return CommitReport(
+    merged = CommitReport(
         tag=request.tag,
         plans=tuple(sorted(reports, key=lambda report: report.deployment_slug)),
         files=tuple(file for commit in commits for file in commit.files),
@@ -77,6 +74,9 @@ def _merge_reports(request: PlanRequest, commits: Sequence[CommitReport]) -> Com
         suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
     )
+    if merged.is_computing or not any(commit.lists_files for commit in commits):
+        return merged
+    return replace(merged, risk=assess_risk(replace(merged, is_whole=all_submitted)))
 
 
 async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
@@ -95,8 +95,13 @@ async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
     return planned_ids.issuperset(state.planned_deployments)
 
 
-def _needs_comment(plan: Plan, report: PlanReport) -> bool:
+def _is_noteworthy(plan: Plan, commit: CommitReport) -> bool:
+    """Return whether a deployment merits a comment. The plan of a whole repository has several."""
     webhook = plan.request.webhook
-    return webhook.is_requested or needs_comment(
-        report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
+    return any(
+        webhook.is_requested
+        or needs_comment(
+            report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
+        )
+        for report in commit.plans
     )

@@ -9,7 +9,8 @@ such as Argo CD. A deployment can refer to `acme/shop` in three ways:
     a URL template in either   rendered for each *target*, a resource in an environment
 
 To avoid evaluating every inventory, the database first searches for the text "shop". The ids of the
-matching inventory items are called `candidate_ids` below.
+matching inventory items are called `candidate_ids` below. They only narrow the search: being a
+candidate grants no access.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -32,13 +33,7 @@ from foretell.inventory.template import Templates
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Side, Version
 from foretell.model.inventory import AgentSpec, Deployment, Inventory
-from foretell.model.plan import (
-    DeploymentId,
-    JsonObject,
-    PlanRequest,
-    WebhookContext,
-    WorkspaceId,
-)
+from foretell.model.plan import DeploymentId, PlanRequest, WebhookContext, WorkspaceId
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.system.quiet import get_log
@@ -78,20 +73,12 @@ class RepositoryDeployments:
 
         Only deployments of the repository's workspace are returned.
         """
-        workspace_slug = self.workspace_slugs.get(f"{repository.owner}/{repository.name}")
-        workspace_slug = workspace_slug or self.workspace_slugs.get(f"{repository.owner}/*")
-        if self.workspace_slugs and workspace_slug is None:
-            return []
-        workspace = await tx.find_workspace(workspace_slug) if workspace_slug else None
-
+        candidates_by_workspace = await self._search_allowed_workspaces(tx, repository)
         deployments: list[LinkedDeployment] = []
-        candidates_by_workspace = await tx.search_inventories(repository.name)
         for workspace_id, candidate_ids in candidates_by_workspace.items():
-            is_assigned = workspace is not None and workspace.id == workspace_id
-            if workspace_slug is None or is_assigned:
-                deployments += await self._find_in_workspace(
-                    tx, workspace_id, candidate_ids, repository
-                )
+            deployments += await self._find_in_workspace(
+                tx, workspace_id, candidate_ids, repository
+            )
 
         workspaces = {linked.workspace_id for linked in deployments}
         if len(workspaces) > 1:
@@ -142,6 +129,21 @@ class RepositoryDeployments:
             raise InvalidRequest(message, [Problem("body", "github", message)])
 
         return replace(request, webhook=WebhookContext(other_deployment_count=len(deployments) - 1))
+
+    async def _search_allowed_workspaces(
+        self, tx: Tx, repository: Repository
+    ) -> Mapping[WorkspaceId, Container[str]]:
+        """Return the candidate ids in each workspace that the repository may belong to."""
+        if not self.workspace_slugs:
+            return await tx.search_inventories(repository.name)
+
+        slug = self.workspace_slugs.get(f"{repository.owner}/{repository.name}")
+        slug = slug or self.workspace_slugs.get(f"{repository.owner}/*")
+        workspace = await tx.find_workspace(slug) if slug else None
+        if workspace is None:
+            return {}
+        candidates = await tx.search_inventories(repository.name)
+        return {workspace.id: candidates[workspace.id]} if workspace.id in candidates else {}
 
     async def _find_in_workspace(
         self, tx: Tx, workspace: WorkspaceId, candidate_ids: Container[str], repository: Repository
@@ -201,23 +203,21 @@ def find_referring_deployments(
     """Yield the deployments that have plans enabled and refer to the repository literally."""
     candidate_agents = [agent for agent in inventory.agents if agent.id in candidate_ids]
     for deployment in inventory.deployments:
-        is_candidate = deployment.id in candidate_ids
         if deployment.plan.enabled is False:
             continue
-        if not is_candidate and not candidate_agents:
+        is_candidate = deployment.id in candidate_ids
+        if is_candidate and _has_own_reference(deployment, repository):
+            yield deployment
             continue
+        if deployment.repository:
+            continue  # its agents come from the repository's own inventory, and not from this one
 
         # A deployment with `repo: shop` can get `owner: acme` from an agent that is no candidate.
         agents = inventory.agents if is_candidate else candidate_agents
         referring_agents = [
-            agent
-            for agent in agents
-            if refers_to(_merge_deployment_config(agent, deployment), repository)
+            agent for agent in agents if _agent_refers_to(agent, deployment, repository)
         ]
-        has_own_reference = is_candidate and _has_own_reference(deployment, repository)
-        if deployment.repository:  # its agents come from the repository's own inventory
-            referring_agents = []
-        if has_own_reference or _uses_any_agent(deployment, referring_agents, inventory, matches):
+        if referring_agents and _uses_any_agent(deployment, referring_agents, inventory, matches):
             yield deployment
 
 
@@ -229,15 +229,15 @@ def _has_own_reference(deployment: Deployment, repository: Repository) -> bool:
     return metadata_matches or refers_to([deployment.job_agent_config, url], repository)
 
 
-def _merge_deployment_config(agent: AgentSpec, deployment: Deployment) -> JsonObject:
-    """Return the agent's config with the deployment's `jobAgentConfig` merged in.
+def _agent_refers_to(agent: AgentSpec, deployment: Deployment, repository: Repository) -> bool:
+    """Return whether the agent's config names the repository, after the deployment's overrides.
 
     Only keys that can replace or complete the agent's reference are merged. `_has_own_reference`
     covers the deployment's other keys.
     """
     keys = {*agent.config, "owner", "repo"}
     overrides = {key: value for key, value in deployment.job_agent_config.items() if key in keys}
-    return merge_config(agent.config, overrides)
+    return refers_to(merge_config(agent.config, overrides), repository)
 
 
 def _uses_any_agent(
@@ -247,21 +247,18 @@ def _uses_any_agent(
     matches: SelectorMatcher,
 ) -> bool:
     """Return whether one of the agents plans the deployment or one of its targets."""
-    with suppress(InvalidRequest):
-        return any(_selects_agent(deployment, agent, matches) for agent in agents)
+    scopes = ({"deployment": deployment.to_dict(), "jobAgent": agent.to_dict()} for agent in agents)
+    try:
+        return any(matches(deployment.job_agent_selector, scope) for scope in scopes)
+    except InvalidRequest:
+        pass  # The selector reads `environment` or `resource`, or is invalid. Try it per target.
 
-    # The agent selector reads `environment` or `resource`, or is invalid. Try it per target.
     try:
         targets = select_inventory_targets(deployment, inventory, _UNFILTERED_REQUEST, matches)
         return any(select_agents(deployment, target, agents, matches) for target in targets)
     except InvalidRequest:
         # Plan the deployment anyway, so that the user sees the selector's error.
         return True
-
-
-def _selects_agent(deployment: Deployment, agent: AgentSpec, matches: SelectorMatcher) -> bool:
-    scope = {"deployment": deployment.to_dict(), "jobAgent": agent.to_dict()}
-    return matches(deployment.job_agent_selector, scope)
 
 
 def _build_templated_sides(

@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
-from itertools import starmap
 from typing import NamedTuple
 
 from foretell.engine.outcomes.rule_selection import select_rules
@@ -93,7 +92,12 @@ async def reuse_results(
         return ()
 
     previous_targets = await tx.get_first_round(previous_plan_id)
-    reusable = _find_reusable_invocations(previous_targets, plan.request.retry_target)
+    rerun_ids = _select_reruns(previous_targets, plan.request.retry_target)
+    reusable = (
+        previous
+        for previous in _list_invocations(previous_targets)
+        if not any(state.id in rerun_ids for state in previous.states)
+    )
     candidates = _match_invocations(reusable, targets)
 
     policies = await tx.list_policies(plan.workspace_id)
@@ -105,42 +109,46 @@ async def reuse_results(
         # Stored results are masked, so evaluating a changed rule requires a new call of the agent.
         if not all(_has_valid_verdicts(state, rules) for state in candidate.previous.states):
             continue
+        old_context = await tx.get_context(candidate.previous.state.id)
+        if old_context is None or _digest_input(old_context) != _digest_input(candidate.context):
+            continue
         if await _copy_outcome(tx, candidate, now):
             reused_ids.add(candidate.context.invocation_id)
     return reused_ids
 
 
-def _find_reusable_invocations(
+def _select_reruns(
     targets: Sequence[TargetState], retry_target: TargetId | None
-) -> Iterator[_PreviousInvocation]:
-    """Yield the invocations whose outcome a retry can copy instead of running them again.
+) -> set[InvocationId]:
+    """Return the ids of the unfinished and the errored invocations.
 
-    A retry runs all errored invocations again, and those with an errored application. With
-    `retry_target`, it does so only on targets that have the same error message as that target.
+    With `retry_target`, an error counts only on targets with the same message as that target.
     """
     messages = {target.id: aggregate_target(target).message for target in targets}
-    retried_errors = {message for id, message in messages.items() if retry_target in (None, id)}
+    rerun_ids = set()
+    for target in targets:
+        is_selected = retry_target is None or messages[target.id] == messages.get(retry_target)
+        for state in target.invocations:
+            if state.status is Status.COMPUTING or (is_selected and state.status is Status.ERRORED):
+                rerun_ids.add(state.id)
+    return rerun_ids
 
+
+def _list_invocations(targets: Sequence[TargetState]) -> Iterator[_PreviousInvocation]:
+    """Yield the invocations of the top-level targets, each with its applications."""
     applications_by_parent = defaultdict(list)
     for target in targets:
         for state in target.invocations:
             applications_by_parent[target.parent_id, state.agent].append((target, state))
 
-    def is_retried(target: TargetState, state: InvocationState) -> bool:
-        has_retried_error = state.status is Status.ERRORED and messages[target.id] in retried_errors
-        return has_retried_error or state.status is Status.COMPUTING
-
     for target in targets:
         if target.parent_id:
             continue
         for state in target.invocations:
-            applications = applications_by_parent[target.id, state.agent]
-            if is_retried(target, state) or any(starmap(is_retried, applications)):
-                continue
             key = _InvocationKey(
                 target.deployment, target.environment_name, target.resource_identifier, state.agent
             )
-            yield _PreviousInvocation(key, state, applications)
+            yield _PreviousInvocation(key, state, applications_by_parent[target.id, state.agent])
 
 
 def _match_invocations(
@@ -148,8 +156,9 @@ def _match_invocations(
 ) -> list[_Candidate]:
     planned_by_key = {}
     for planned in targets:
+        environment, resource = planned.target.key
         for invocation in planned.invocations:
-            key = _InvocationKey(planned.deployment, *planned.target.key, invocation.agent)
+            key = _InvocationKey(planned.deployment, environment, resource, invocation.agent)
             planned_by_key[key] = (planned.id, invocation.context)
 
     candidates = []
@@ -184,12 +193,8 @@ def _has_valid_verdicts(previous: InvocationState, rules: Sequence[Rule]) -> boo
 
 
 async def _copy_outcome(tx: Tx, candidate: _Candidate, now: datetime) -> bool:
-    """Copy the previous results and verdicts, or status. Returns False if the input has changed."""
+    """Copy the previous results and verdicts, or status. Returns False if the store refuses."""
     state = candidate.previous.state
-    old_context = await tx.get_context(state.id)
-    if old_context is None or _digest_input(old_context) != _digest_input(candidate.context):
-        return False
-
     invocation_id = candidate.context.invocation_id
     if not state.results:
         final_status = FinalStatus(state.status, state.reason, state.message)

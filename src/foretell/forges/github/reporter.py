@@ -145,7 +145,7 @@ class GithubReporter:
                 is_final=not head.report.is_computing,
                 may_create=head.needs_comment,
             )
-            if head.is_complete:
+            if head.all_submitted:
                 await writer.write_head_check(make_commit_check(head.report))
 
     async def report_notice(self, posted: PostedNotice) -> None:
