@@ -9,7 +9,7 @@ from the pull request, so it's untrusted and its size is limited.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
@@ -20,7 +20,7 @@ from foretell.engine.plans.observations import save_repository_targets
 from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.plans.repository_plan import RepositorySteps
 from foretell.engine.plans.retry import reuse_results
-from foretell.engine.store.interface import Store
+from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
 from foretell.engine.targets.agent_checks import AgentChecks, check_agents
@@ -63,31 +63,28 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         inputs = await tx.get_plan_inputs(plan)
 
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
-    targets: Sequence[PlannedTarget] = ()
-    record = None
-    failure = None
     try:
         inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
         if inputs.deployment.repository and repository:
             all_inputs, record = await repository.read_deployments(plan, inputs)
             targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
         else:
+            record = None
             targets = await build_targets(plan, inputs, agents, selectors)
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
-        failure = str(error) if inputs.deployment.repository else error.message
-    jobs = await asyncio.to_thread(make_invoke_jobs, () if failure else targets, agents)
+        message = str(error) if inputs.deployment.repository else error.message
+        async with store.begin() as tx:
+            if plan := await _lock_waiting_plan(tx, plan_id):
+                await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), message))
+        return
+    jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
     async with store.begin() as tx:
-        # Check again under the lock: the plan may have been canceled in the meantime, or a
-        # duplicate of this job may have saved its own targets.
-        plan = await tx.get_plan(plan_id, lock=True)
-        if plan is None or not _needs_targets(plan):
-            return
-        if failure:
-            await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), failure))
+        plan = await _lock_waiting_plan(tx, plan_id)
+        if plan is None:
             return
 
         await tx.insert_targets(plan, targets, clock.now())
@@ -115,6 +112,12 @@ def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
     for index, job in enumerate(jobs):
         spread.append(replace(job, slack=min(index * _SLACK_PER_JOB, limit)))
     return spread
+
+
+async def _lock_waiting_plan(tx: Tx, plan_id: PlanId) -> Plan | None:
+    """Lock the plan. Returns None if it was canceled, or a duplicate job has saved its targets."""
+    plan = await tx.get_plan(plan_id, lock=True)
+    return plan if plan and _needs_targets(plan) else None
 
 
 def _needs_targets(plan: Plan) -> bool:
@@ -174,10 +177,12 @@ def _expand_deployment(
 
     # A pull request could hide a change by also editing the inventory. So add the targets as the
     # base branch configures them, where they differ (ADR 30).
-    configs = (replace(config, owner=inputs.owner) for config in inputs.base_configs)
-    builders = (TargetBuilder(plan, config, agent_checks, matches) for config in configs)
-    base_targets = (target for builder in builders for target in builder.build())
-    return add_base_config_targets(targets, base_targets, inputs.changes)
+    def build_base_targets() -> Iterator[PlannedTarget]:
+        for config in inputs.base_configs:
+            base_inputs = replace(config, owner=inputs.owner)
+            yield from TargetBuilder(plan, base_inputs, agent_checks, matches).build()
+
+    return add_base_config_targets(targets, build_base_targets(), inputs.changes)
 
 
 def _expand_repository(

@@ -12,7 +12,7 @@ A head that lacks its automatic plans gets a *notice*: a GitHub check that gives
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 
 from foretell.engine.plans.repository_deployments import Deployments
@@ -43,7 +43,7 @@ from foretell.engine.steps.pull_request.submission import (
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
 from foretell.engine.store.reports import CheckNotice
-from foretell.model.plan import PlanRequest
+from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.pull_request import PlanComment, PullRequest
 
 
@@ -83,12 +83,17 @@ async def _plan_head(
     deployments = await find_deployments(services, tx, pull_request)
     named_per_comment = [_find_named_deployments(comment, deployments) for comment in comments]
     requested = list(chain.from_iterable(named_per_comment))
-    selection = await _select_deployments(services, state, deployments, requested)
+    files = await fetch_changed_files(services, pull_request, deployments)
+    automatic, refusal = await _select_automatic(
+        services, state, deployments, files, requested=requested
+    )
+    selected = [linked for linked in deployments if linked in requested or linked in automatic]
 
     plans = []
-    if selection.selected:
+    if selected:
+        untouched = find_untouched_deployments(deployments, files)
         request = await build_plan_request(services, pull_request, deployments)
-        plans = _make_plans(request, selection)
+        plans = _make_plans(request, selected, requested=requested, untouched=untouched)
     log_plans(pull_request, deployments, plans)
     submitted = await submit_for_head(services, tx, state, plans, delivery_id=delivery_id)
 
@@ -98,71 +103,41 @@ async def _plan_head(
     if state.is_head_planned:
         # The check exists. A requested plan replaces its notice "No deployment is affected".
         return replace(state, notice=None) if submitted else state
-    return await start_check(
-        services, tx, state, deployments, submitted=submitted, refusal=selection.refusal
-    )
+    return await start_check(services, tx, state, deployments, submitted=submitted, refusal=refusal)
 
 
-@dataclass(frozen=True, slots=True)
-class _Selection:
-    """The deployments to plan for a head.
-
-    Attributes:
-        requested: The selected deployments that a comment named.
-        untouched: The deployments that list their source files, none of which changed.
-        refusal: Why an affected deployment isn't selected, or None if all are.
-    """
-
-    selected: Deployments
-    requested: Deployments
-    untouched: Deployments
-    refusal: CheckNotice | None
-
-
-async def _select_deployments(
+async def _select_automatic(
     services: PullRequestServices,
     state: PullRequestState,
     deployments: Deployments,
-    requested: Deployments,
-) -> _Selection:
-    files = await fetch_changed_files(services, state.pull_request, deployments)
-    wanted = list(requested)
-    refusal = None
-    if not state.is_head_planned:
-        affected = await _find_affected_deployments(
-            services, state.pull_request, deployments, files
-        )
-        # A draft needs no notice if comments have requested every affected deployment.
-        if any(linked not in requested for linked in affected):
-            refusal = explain_why_not_planned(services.filters, state)
-        if refusal is None:
-            wanted += affected
-
-    return _Selection(
-        selected=[linked for linked in deployments if linked in wanted],
-        requested=requested,
-        untouched=find_untouched_deployments(deployments, files),
-        refusal=refusal,
-    )
-
-
-async def _find_affected_deployments(
-    services: PullRequestServices,
-    pull_request: PullRequest,
-    deployments: Deployments,
     changed_files: frozenset[str] | None,
-) -> Deployments:
-    """Return the deployments that match a changed file, and those with an earlier plan.
+    *,
+    requested: Deployments,
+) -> tuple[Deployments, CheckNotice | None]:
+    """Return the deployments to plan besides `requested`, or none and the filters' refusal."""
+    if state.is_head_planned:
+        return [], None
 
-    If a push reverts a deployment's changes, only a new plan removes them from the comment.
-    """
     changed = select_changed_deployments(services.filters, deployments, changed_files)
-    # Use a separate transaction to release the locks at once: they would block the submission.
-    async with services.store.begin() as tx:
-        planned_ids = {plan.deployment_id for plan in await lock_webhook_plans(tx, pull_request)}
-    return [
+    # If a push reverts a deployment's changes, only a new plan removes them from the comment.
+    planned_ids = await _read_planned_ids_in_own_transaction(services, state.pull_request)
+    affected = [
         linked for linked in deployments if linked in changed or linked.deployment.id in planned_ids
     ]
+    remaining = [linked for linked in affected if linked not in requested]
+    if not remaining:
+        return [], None  # nothing is left out, so even a draft needs no notice
+
+    refusal = explain_why_not_planned(services.filters, state)
+    return (remaining, None) if refusal is None else ([], refusal)
+
+
+async def _read_planned_ids_in_own_transaction(
+    services: PullRequestServices, pull_request: PullRequest
+) -> set[DeploymentId]:
+    # The query locks the plans. In the caller's transaction, that would block the submission.
+    async with services.store.begin() as tx:
+        return {plan.deployment_id for plan in await lock_webhook_plans(tx, pull_request)}
 
 
 def _find_named_deployments(comment: PlanComment, deployments: Deployments) -> Deployments:
@@ -185,14 +160,19 @@ def _find_named_deployments(comment: PlanComment, deployments: Deployments) -> D
     return [] if unknown_names else selected
 
 
-def _make_plans(request: PlanRequest, selection: _Selection) -> list[PlanToSubmit]:
-    """Copy the request for each selected deployment. Those without changed files come last."""
+def _make_plans(
+    request: PlanRequest, selected: Deployments, *, requested: Deployments, untouched: Deployments
+) -> list[PlanToSubmit]:
+    """Copy the request for each selected deployment.
+
+    The `untouched` ones come last: they list their source files, none of which changed.
+    """
     plans = []
-    for linked in sorted(selection.selected, key=lambda linked: linked in selection.untouched):
+    for linked in sorted(selected, key=lambda linked: linked in untouched):
         webhook = replace(
             request.webhook,
-            is_requested=linked in selection.requested,
-            is_untouched=linked in selection.untouched,
+            is_requested=linked in requested,
+            is_untouched=linked in untouched,
         )
         deployment_request = replace(request, webhook=webhook)
         plans.append(PlanToSubmit(linked.workspace_id, linked.deployment.id, deployment_request))
