@@ -80,7 +80,15 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     masked = []
     for line in text.split("\n"):
         prefix = secret_lines.find_rotated_prefix(line)
-        masked.append(line if prefix is None else prefix + _ROTATED_SECRET_PLACEHOLDER)
+        if prefix is None:
+            masked.append(line)
+            continue
+
+        masked.append(prefix + _ROTATED_SECRET_PLACEHOLDER)
+        if "\n" not in proposed:
+            # The other lines may be the rest of the old secret, such as a PEM key. In a proposed
+            # text of several lines, the secret's end is unknown (see docs/reference/secrets.md).
+            break
     return "\n".join(masked)
 
 

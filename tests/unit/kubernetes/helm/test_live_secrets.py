@@ -28,6 +28,11 @@ def test_a_rotated_secret_stays_hidden_beside_a_current_one(credentials: str) ->
     assert "rotated" not in mask_url(f"db://{credentials}@host")
 
 
+def test_every_line_of_a_rotated_secret_stays_hidden() -> None:
+    # In single-quoted YAML, an empty line is a line break.
+    assert "rotated" not in mask_url("db://app-user:rotated-1\n\n  rotated-2@host")
+
+
 def test_a_change_beside_current_secrets_stays_visible() -> None:
     assert "db://USER:PASSWORD@old-host" in mask_url("db://app-user:s3cr3t-value@old-host")
 
