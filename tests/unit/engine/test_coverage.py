@@ -106,6 +106,8 @@ def account(
         ("docs/deploy/service.yaml", "Kustomize"),
         (".gitlab/auto-deploy-values.yaml", "Helm"),
         ("envs/prod/values.json", "Helm"),
+        (".values.yaml", "values"),
+        (".prod-values.json", "Helm"),
         (".prod.env", "environment file"),
         ("apps/.service.yaml", "Kubernetes manifest"),
         ("apps/docs/service.yaml", "Kubernetes manifest"),

@@ -190,7 +190,7 @@ def _is_settings_dotfile(path: str) -> bool:
     """Return whether a dotfile probably configures a development tool, as `.editorconfig` does."""
     directory, name = posixpath.split(path)
     match = re.fullmatch(r"\.([^.]*)(?:\.(\w+))?", name)  # `.STEM` or `.STEM.EXTENSION`
-    if match is None:
+    if match is None or _is_values_name(name):
         return False
 
     stem, extension = match.groups("")
