@@ -9,7 +9,7 @@ import pytest
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import classify_file
+from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
 from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import parse_inventory
 from foretell.model.changed_file import ChangedFile, Coverage
@@ -192,6 +192,14 @@ def test_terraform_covers_its_modules_and_variable_files(path: str, is_covered: 
     )
     file = account(path, TERRAFORM, UNCHANGED, Files({path: "", "live/eu/main.tf": code}))
     assert file.coverage is (Coverage.PLANNED if is_covered else Coverage.NOT_COVERED)
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"), [("", InputType.GIT_ATTRIBUTES), ("*.yaml ident", None)]
+)
+def test_removing_a_git_attribute_can_rewrite_files(new: str, expected: InputType | None) -> None:
+    files = Files({".gitattributes": new}, base={".gitattributes": "*.yaml ident\n*.png binary"})
+    assert classify_opaque_file(".gitattributes", files, is_read=False) is expected
 
 
 def test_a_failed_helmfile_does_not_hide_an_unlisted_manifest() -> None:

@@ -144,8 +144,8 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
         return InputType.GIT_ATTRIBUTES
 
     old_text, new_text = files.read(path)
-    added_lines = set(new_text.splitlines()) - set(old_text.splitlines())
-    attributes = {word.partition("=")[0] for line in added_lines for word in line.split()}
+    changed_lines = set(new_text.splitlines()) ^ set(old_text.splitlines())
+    attributes = {word.partition("=")[0] for line in changed_lines for word in line.split()}
     return InputType.GIT_ATTRIBUTES if attributes & {"ident", "working-tree-encoding"} else None
 
 
