@@ -202,6 +202,22 @@ def test_removing_a_git_attribute_can_rewrite_files(new: str, expected: InputTyp
     assert classify_opaque_file(".gitattributes", files, is_read=False) is expected
 
 
+@pytest.mark.parametrize(
+    ("prefix", "directory"),
+    [("${path.module}/", "modules/disk"), ("${path.root}/", "live/eu"), ("", "live/eu")],
+)
+def test_a_child_module_reads_files_relative_to_the_root(prefix: str, directory: str) -> None:
+    files = Files(
+        {
+            "live/eu/main.tf": 'source = "../../modules/disk"',
+            "modules/disk/main.tf": f'data = file("{prefix}a.txt")',
+        }
+    )
+    paths = ("live/eu/a.txt", "modules/disk/a.txt")
+    covered = [path for path in paths if account(path, TERRAFORM, UNCHANGED, files).targets]
+    assert covered == [f"{directory}/a.txt"]
+
+
 def test_a_failed_helmfile_does_not_hide_an_unlisted_manifest() -> None:
     path, failed = "apps/web/new.yaml", make_invocation(status=Status.ERRORED)
     files = Files({path: MANIFEST, "apps/web/kustomization.yaml": ""})

@@ -37,7 +37,7 @@ _MODULE_FILE = re.compile(
 """The files that Terraform loads from a directory automatically."""
 _LOCAL_MODULE = re.compile(r'\bsource"?[ \t]*[=:][ \t]*"(\.\.?/[^"]*)"')
 """Matches `source = "../modules/disk"`."""
-_FILE_CALL = re.compile(r'file\w{0,20}\(\s{0,80}"(?:\$\{path\.\w+\}/)?([^"$]+)"')
+_FILE_CALL = re.compile(r'file\w{0,20}\(\s{0,80}"(?:\$\{(path\.\w+)\}/)?([^"$]+)"')
 """Matches `file("a.txt")` and `templatefile("${path.module}/a.tftpl", ...)`."""
 _MAX_MODULES = 200
 
@@ -162,7 +162,9 @@ def _list_module_files(root_module: str, files: ComparedFiles) -> Iterator[str]:
 
             code = "\n".join(files.read(module_file))  # of both revisions
             pending += (_join(directory, source) for source in _LOCAL_MODULE.findall(code))
-            yield from (_join(directory, path) for path in _FILE_CALL.findall(code))
+            for variable, path in _FILE_CALL.findall(code):
+                # Terraform runs in the root module, so a plain `file("a.txt")` starts there too.
+                yield _join(directory if variable == "path.module" else root_module, path)
 
 
 def _make_variables(
