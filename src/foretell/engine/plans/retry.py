@@ -51,6 +51,10 @@ class _PreviousInvocation:
     def states(self) -> list[InvocationState]:
         return [self.state, *(state for _, state in self.applications)]
 
+    @property
+    def ids(self) -> list[InvocationId]:
+        return [state.id for state in self.states]
+
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
@@ -96,7 +100,7 @@ async def reuse_results(
     reusable = (
         previous
         for previous in _list_invocations(previous_targets)
-        if not any(state.id in rerun_ids for state in previous.states)
+        if rerun_ids.isdisjoint(previous.ids)
     )
     candidates = _match_invocations(reusable, targets)
 
