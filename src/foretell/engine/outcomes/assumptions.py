@@ -7,7 +7,7 @@ That shows the change, but proves nothing, because the real deployer may add val
 - The outcome gets a diagnostic that states the assumption, so its findings don't block.
 - Mandatory policy rules treat it as incomplete input.
 - A render error makes it unknown instead of failed. Only a *certain* error blocks, which no
-  deployer could avoid, such as a syntax error.
+  deployer could avoid, such as a syntax error. `_must_keep_failure` has the exception.
 
 The kind of assumption decides how far this applies:
 

@@ -4,8 +4,9 @@ An *invocation* is one agent, such as Argo CD, planning one *target*, such as a 
 50 clusters timed out, the retry is a new plan with all 50, of which 49 are copied. It can therefore
 replace the earlier plan in the comment and the checks.
 
-A result is copied only if the agent's input and the policy rules are unchanged. An invocation can
-also return *applications*, which are stored as child targets. They are copied or rerun with it.
+A result is copied only if the agent's input, and any policy rules that checked it, are unchanged.
+An invocation can also return *applications*, which are stored as child targets. They are copied or
+rerun with it.
 """
 
 from collections import defaultdict

@@ -4,7 +4,7 @@ A repository can have several deployments, such as `web` and `database`, each wi
 A deployment is planned in two cases:
 
 - Automatically, once per head, if the changed files affect it and the pull request passes the
-  server's filters for drafts, labels and forks.
+  server's filters for drafts, labels and forks. Reopening or retargeting counts as a new head.
 - On request, whenever somebody with write access comments `foretell plan`. Only the fork filter
   applies then.
 
