@@ -76,42 +76,47 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     if text == proposed or not used:
         return text
 
-    secret_lines = _SecretLines(proposed, used)
-    masked = []
-    for line in text.split("\n"):
-        prefix = secret_lines.find_rotated_prefix(line)
-        if prefix is None:
-            masked.append(line)
-            continue
+    proposed_lines = set(proposed.split("\n"))
+    # A line that starts with a secret has an empty prefix, which matches every changed line. So
+    # skip such lines if the deployed text has all current secrets.
+    candidates = proposed_lines
+    if all(placeholder in text for placeholder in used):
+        candidates = {line for line in proposed_lines if not line.startswith(tuple(used))}
+    secret_lines = _SecretLines(candidates, used)
 
-        masked.append(prefix + _ROTATED_SECRET_PLACEHOLDER)
-        if "\n" not in proposed:
-            # The other lines may be the rest of the old secret, such as a PEM key. In a proposed
-            # text of several lines, the secret's end is unknown (see docs/reference/secrets.md).
-            break
+    masked = []
+    follows_secret = False
+    for line in text.split("\n"):
+        if line in proposed_lines:
+            masked.append(line)
+            follows_secret = False
+        elif (prefix := secret_lines.find_rotated_prefix(line)) is not None:
+            masked.append(prefix + _ROTATED_SECRET_PLACEHOLDER)
+            follows_secret = True
+        else:
+            # The old secret may go on, as a PEM key does, up to the next unchanged line.
+            masked.append(_ROTATED_SECRET_PLACEHOLDER if follows_secret else line)
     return "\n".join(masked)
 
 
 class _SecretLines:
     """The proposed lines that have placeholders, indexed by the *prefix* before the first one.
 
-    >>> lines = _SecretLines("db://USER:PASSWORD@host", ["USER", "PASSWORD"])
+    >>> lines = _SecretLines(["db://USER:PASSWORD@host"], ["USER", "PASSWORD"])
     >>> lines.find_rotated_prefix("db://USER:hunter-1@host")
     'db://'
     >>> lines.find_rotated_prefix("db://USER:PASSWORD@old-host") is None
     True
     """
 
-    def __init__(self, proposed: str, placeholders: Sequence[str]) -> None:
+    def __init__(self, lines: Iterable[str], placeholders: Sequence[str]) -> None:
         self._placeholders = placeholders
         # Several lines can share a prefix, and each expects its own set of placeholders.
         self._expected: dict[str, set[frozenset[str]]] = {}
-        for line in proposed.split("\n"):
+        for line in lines:
             if expected := self._find_placeholders(line):
                 prefix = line[: min(map(line.find, expected))]
                 self._expected.setdefault(prefix, set()).add(expected)
-        if "\n" in proposed:
-            self._expected.pop("", None)  # an empty prefix would match every line
         # Looking prefixes up by length avoids comparing every line with every prefix.
         self._lengths = sorted(set(map(len, self._expected)))
 
@@ -122,10 +127,11 @@ class _SecretLines:
             return None
 
         present = self._find_placeholders(line)
-        for prefix in prefixes:
-            if any(expected <= present for expected in self._expected[prefix]):
-                return None
-        return min(prefixes, key=len)
+        alternatives = [expected for prefix in prefixes for expected in self._expected[prefix]]
+        is_complete = any(expected <= present for expected in alternatives)
+        # `db://USER:hunter-1@a` is complete for `db://USER@b`, but not for `db://USER:PASSWORD@a`.
+        may_lack_one = any(present < expected for expected in alternatives)
+        return None if is_complete and not may_lack_one else min(prefixes, key=len)
 
     def _find_placeholders(self, line: str) -> frozenset[str]:
         return frozenset(placeholder for placeholder in self._placeholders if placeholder in line)

@@ -2,11 +2,13 @@
 
 import pytest
 
+from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.helm.live_secrets import mask_live_secrets
 
 CONFIG_MAP = "{kind: ConfigMap, metadata: {name: web}, data: {a: '%s'}}"
 SECRET = "{kind: Secret, metadata: {name: web}, stringData: {user: postgres}}"
+PLACEHOLDERS = {"USER": MaskedSecret("app-user", ""), "PASSWORD": MaskedSecret("s3cr3t-value", "")}
 
 
 @pytest.mark.parametrize("secret", ["hunter2", "correcthorse", "48151623", "s3cr3t-value"])
@@ -37,10 +39,22 @@ def test_a_change_beside_current_secrets_stays_visible() -> None:
     assert "db://USER:PASSWORD@old-host" in mask_url("db://app-user:s3cr3t-value@old-host")
 
 
+@pytest.mark.parametrize(
+    ("proposed", "deployed"),
+    [
+        ("db://USER:PASSWORD@a\ndb://USER@b", "db://app-user:rotated@a\ndb://app-user@b"),
+        ("PASSWORD", "rotated"),
+        ("key=PASSWORD", "key=rotated-1\nrotated-2"),
+    ],
+    ids=["shared prefix", "own line", "several lines"],
+)
+def test_a_rotated_secret_stays_hidden_in_a_longer_text(proposed: str, deployed: str) -> None:
+    masked = mask_deployed_secrets(f"{deployed}\nport=80", f"{proposed}\nport=80", PLACEHOLDERS)
+
+    assert "rotated" not in masked
+    assert masked.endswith("\nport=80")
+
+
 def mask_url(live_url: str) -> str:
-    placeholders = {
-        "USER": MaskedSecret("app-user", ""),
-        "PASSWORD": MaskedSecret("s3cr3t-value", ""),
-    }
     rendered = CONFIG_MAP % "db://USER:PASSWORD@host"
-    return mask_live_secrets(CONFIG_MAP % live_url, rendered, placeholders)
+    return mask_live_secrets(CONFIG_MAP % live_url, rendered, PLACEHOLDERS)
