@@ -86,7 +86,8 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
         return report
 
     amendments = _list_amendments(report.targets, replacements)
-    (amended,) = await planner.plan([replace(inputs, amendments=amendments)])
+    _, peers = change.select_deployments(report.deployment_slug)
+    (amended,) = await planner.plan([replace(inputs, amendments=amendments)], peers)
     has_crashed = any(rollup.has_crashed for rollup in amended.targets)
     return report if has_crashed or amended.status is PlanStatus.FAILED else amended
 
