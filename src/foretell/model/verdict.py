@@ -37,6 +37,10 @@ FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
 _DIGEST_DIGITS = 32
 _INCOMPLETE = "the rule can't see all changes of this target"
+_INCOMPLETE_DENIAL = (
+    f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
+    "the target branch"
+)
 
 
 class VerdictStatus(StrEnum):
@@ -109,6 +113,11 @@ class Verdict:
     def is_finding(self) -> bool:
         """Whether it comes from a built-in check. Reports list those apart from policy rules."""
         return self.policy == FINDINGS_POLICY
+
+    @property
+    def only_lacks_input(self) -> bool:
+        """Whether the rule found no violation, and denies only because its input was partial."""
+        return self.denials == (Denial(_INCOMPLETE_DENIAL),)
 
     @property
     def overridden_by(self) -> tuple[str, ...]:
@@ -214,11 +223,7 @@ def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
         return verdict
     if rule.warns_if_incomplete:
         return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
-    message = (
-        f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
-        "the target branch"
-    )
-    return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(message),))
+    return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(_INCOMPLETE_DENIAL),))
 
 
 def make_skipped_verdict(rule: Rule) -> Verdict:

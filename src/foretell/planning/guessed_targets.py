@@ -66,8 +66,12 @@ def remove_unused_defaults(
         if not any(_renders(sibling) for sibling in siblings if not sibling.target.parent_id):
             continue
 
+        defaults = _select_with_applications(targets, {identifier})
+        if any(map(_violates_policy, defaults)):
+            continue  # production may use them, so a guess must not lift the denial
+
         is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
-        for rollup in _select_with_applications(targets, {identifier}):
+        for rollup in defaults:
             is_redundant = is_shown_elsewhere and _only_lacks_values(rollup)
             if is_redundant or _cannot_render_without_values(rollup):
                 unused.add(rollup.target.id)
@@ -86,6 +90,14 @@ def _select_with_applications(
     return [
         rollup for rollup in targets if rollup.target.id in ids or rollup.target.parent_id in ids
     ]
+
+
+def _violates_policy(rollup: TargetRollup) -> bool:
+    """Return whether a policy rule blocks the target for more than an incomplete render."""
+    return any(
+        verdict.blocks and not (verdict.is_finding or verdict.only_lacks_input)
+        for verdict in rollup.verdicts
+    )
 
 
 def _renders(rollup: TargetRollup) -> bool:

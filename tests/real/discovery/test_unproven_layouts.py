@@ -285,3 +285,24 @@ async def test_a_base_is_rendered_although_it_moves(shop: Shop, replicas: str, r
     result = await shop.plan(BASE | overlay("staging", "base", 1), edits)
 
     assert result.risk == risk, result.comment
+
+
+NEEDS_VALUES = "{{ if not .Values.db }}{{ fail `choose an environment` }}{{ end }}"
+NO_PAUSE_RULE = MANDATORY_RULE.replace(
+    "1 if input.resource.name == `other`", "`paused` if input.manifest.proposed[_].spec.paused"
+)
+
+
+@pytest.mark.parametrize(
+    ("ending", "code"),
+    [("  paused: {{ not .Values.db }}", 3), (f"  paused: false\n{NEEDS_VALUES}", 0)],
+    ids=["repaired and denied", "still failing"],
+)
+async def test_defaults_that_failed_block_only_if_a_rule_denies_their_objects(
+    shop: Shop, ending: str, code: int
+) -> None:
+    files = CHART | {TEMPLATE: CHART[TEMPLATE] + NEEDS_VALUES, "foretell.yaml": NO_PAUSE_RULE}
+
+    result = await shop.plan(files, {TEMPLATE: CHART[TEMPLATE] + ending})
+
+    assert result.code == code
