@@ -16,7 +16,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport
-from foretell.planning.fallback.renderer import FallbackRenderer
+from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
@@ -57,8 +57,9 @@ async def conclude_commit(
     files = await planner.isolation.run(compute_coverage, change, reports)
     draft = DraftReport(reports, files)
     if is_whole:
-        await FallbackRenderer(change, planner, draft).render_remaining_files()
+        draft = await render_remaining_files(change, planner, draft)
 
+    # On a server, this lacks the first round. Only pipelines read it, to sign their records.
     approvals = {
         result_id: result.approval
         for result_id, result in planner.results.items()

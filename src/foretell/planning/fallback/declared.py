@@ -13,7 +13,7 @@ an ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
 import fnmatch
 import os
 from collections.abc import Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.discovery.declared import find_declared_files
@@ -22,14 +22,9 @@ from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
 from foretell.model.evidence import SourceUse
-from foretell.model.rollup import (
-    TargetRollup,
-)
+from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
-from foretell.planning.fallback.draft import (
-    DraftReport,
-    lacks_only_deployers,
-)
+from foretell.planning.fallback.draft import DraftReport, lacks_only_deployers
 from foretell.reasons import Reason
 from foretell.report.changes.target_status import is_blocked
 from foretell.report.sections.diagnostics import list_open_diagnostics
@@ -58,83 +53,89 @@ def read_declared_files(change: PlannedChange) -> DeclaredFiles:
     return DeclaredFiles(deployed, undeployed=frozenset(is_deployed) - deployed)
 
 
-def accept_deployed(draft: DraftReport, declared: DeclaredFiles, head: Path) -> Set[str]:
+def accept_deployed(
+    draft: DraftReport, declared: DeclaredFiles, head: Path
+) -> tuple[DraftReport, Set[str]]:
     """Remove the targets that are only Unknown about where a declared file is deployed.
 
     Returns:
-        The declared files that another target shows, and that need no fallback render.
+        The new draft, and the declared files that another target shows.
     """
-    targets = draft.targets
     paths = declared.deployed - _find_files_with_unplanned_values(draft.uses, head)
 
     redundant = []
     shown_files = set[str]()
-    for rollup in targets:
-        if _lacks_only_destination(rollup, paths):
+    for rollup in draft.targets:
+        if _is_resolved_by_declaration(rollup, paths):
             redundant.append(rollup)
         else:
             shown_files.update(rollup.changed_files)
 
     # Without another target for each of its files, removing a target would hide a change.
-    draft.remove_targets(
-        {rollup.target.id for rollup in redundant if rollup.changed_files <= shown_files}
-    )
-    return paths & shown_files
+    removable = {rollup.target.id for rollup in redundant if rollup.changed_files <= shown_files}
+    return draft.without_targets(removable), paths & shown_files
 
 
 def exempt_unread(
     draft: DraftReport, declared: DeclaredFiles, ignored_globs: Sequence[str], base: Path
-) -> None:
+) -> DraftReport:
     """Stop warning about the files that no target reads, if they are declared or ignored."""
     # The entry of a deployed path predates a file that the change adds, so it can't exempt it.
     preexisting = {path for path in declared.deployed if os.path.lexists(base / path)}
     exempt_paths = declared.undeployed | preexisting
 
-    def exempt(file: ChangedFile) -> ChangedFile:
-        if not file.is_unread or file.blocks:
-            return file
-        if file.path not in exempt_paths and not matches_any(file.path, ignored_globs):
-            return file
-        note = _UNDEPLOYED_NOTE if file.coverage is Coverage.NOT_COVERED else ""
-        return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
+    files = []
+    for file in draft.files:
+        may_be_exempt = file.is_unread and not file.blocks
+        if may_be_exempt and (file.path in exempt_paths or matches_any(file.path, ignored_globs)):
+            note = _UNDEPLOYED_NOTE if file.coverage is Coverage.NOT_COVERED else ""
+            files.append(ChangedFile(file.path, Coverage.NO_INPUT, note=note))
+        else:
+            files.append(file)
+    return replace(draft, files=tuple(files))
 
-    draft.files = tuple(map(exempt, draft.files))
 
-
-def _lacks_only_destination(rollup: TargetRollup, paths: Set[str]) -> bool:
-    """Return whether a target only reports that its deployers may deploy these files somewhere."""
+def _is_resolved_by_declaration(rollup: TargetRollup, declared_paths: Set[str]) -> bool:
+    """Return whether a target's only result is "unknown whether or where these files deploy"."""
     has_objects = any(change.is_object for change in rollup.resources)
-    if has_objects or is_blocked(rollup) or not rollup.changed_files <= paths:
+    undeclared_files = rollup.changed_files - declared_paths
+    if has_objects or is_blocked(rollup) or undeclared_files:
         return False
 
     reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
     if Reason.OWN_ARTIFACT in reasons:
         # CI packs these files into an OCI artifact, so a failed download of the old one is moot.
         return reasons <= {Reason.OWN_ARTIFACT, Reason.NOT_FETCHED}
-    if not rollup.changed_files:
-        return False
-    return lacks_only_deployers(rollup) and reasons <= ABOUT_DESTINATION
+
+    # For example, an ApplicationSet deploys the files to clusters that are only listed in Argo CD.
+    has_unknown_destination = lacks_only_deployers(rollup) and reasons <= ABOUT_DESTINATION
+    return has_unknown_destination and bool(rollup.changed_files)
 
 
 def _find_files_with_unplanned_values(uses: Sequence[SourceUse], head: Path) -> set[str]:
-    """Return the files to which a deployer applies values that no target has rendered."""
-    rendered = {path for use in uses if not use.diagnostic for path in use.paths}
+    """Return the files to which a deployer applies values that no target has rendered.
+
+    If an ApplicationSet passes `values-eu.yaml` to `charts/web`, a declared target without that
+    file renders different objects. So it can't replace the ApplicationSet's warning.
+    """
+    followed = [use for use in uses if use.diagnostic is None]
+    unfollowed = [use for use in uses if use.diagnostic]
+    rendered = {path for use in followed for path in use.paths}
 
     files = set[str]()
-    for use in uses:
-        if use.diagnostic and (use.passes_values or _lacks_values_file(use, rendered, head)):
+    for use in unfollowed:
+        if use.passes_values or _has_unrendered_values_file(use, rendered, head):
             files.update(use.files)
     return files
 
 
-def _lacks_values_file(use: SourceUse, rendered: Set[str], head: Path) -> bool:
-    """Return whether the deployer names a values file that no target has rendered."""
+def _has_unrendered_values_file(use: SourceUse, rendered: Set[str], head: Path) -> bool:
     for path_template in use.paths:
-        pattern = simplify(path_template)
+        pattern = simplify(path_template)  # `values-{{name}}.yaml` becomes `values-*.yaml`
         if not pattern.endswith((".yaml", ".yml")):
             continue
 
-        file = join_without_links(head, pattern)
+        file = join_without_links(head, pattern)  # None behind a link, or outside the checkout
         may_exist = "*" in pattern or file is None or file.exists()
         if may_exist and not fnmatch.filter(rendered, pattern):
             return True

@@ -6,7 +6,8 @@ a policy rule blocks is never replaced, because an assumption must not unblock a
 """
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from typing import Self
 
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
@@ -17,7 +18,7 @@ from foretell.planning.reports import list_targets, list_uses, remove_targets, r
 from foretell.report.changes.target_status import is_blocked
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class DraftReport:
     """The report of each deployment, and the coverage of each changed file.
 
@@ -27,7 +28,7 @@ class DraftReport:
 
     reports: Sequence[PlanReport]
     files: tuple[ChangedFile, ...]
-    suggestions: list[str] = field(default_factory=list)
+    suggestions: tuple[str, ...] = ()
 
     @property
     def targets(self) -> list[TargetRollup]:
@@ -37,46 +38,44 @@ class DraftReport:
     def uses(self) -> list[SourceUse]:
         return list_uses(self.reports)
 
-    def remove_targets(self, ids: Set[TargetId]) -> None:
+    def without_targets(self, ids: Set[TargetId]) -> Self:
         """Remove targets, and leave the coverage of their files unchanged."""
-        self.reports = remove_targets(self.reports, ids)
+        return replace(self, reports=remove_targets(self.reports, ids))
 
-    def add_targets(self, report: PlanReport, new_targets: Sequence[TargetRollup]) -> None:
-        """Add targets to the deployment of `report`, and remove the targets that they supersede.
+    def merged_with(self, report: PlanReport, new_targets: Sequence[TargetRollup]) -> Self:
+        """Add targets to the deployment of `report`, in place of the targets that they supersede.
 
         If the draft lacks that deployment, `report` is added first.
         """
         reports_by_slug = {existing.deployment_slug: existing for existing in self.reports}
-        report = reports_by_slug.get(report.deployment_slug, report)
-        superseded = self._find_superseded(report, new_targets)
+        deployment = reports_by_slug.get(report.deployment_slug, report)
 
-        targets = [*report.targets, *map(detach_application, new_targets)]
-        reports_by_slug[report.deployment_slug] = replace_targets(report, targets)
-        self.reports = remove_targets(list(reports_by_slug.values()), superseded)
-        self.files = tuple(_add_readers(file, new_targets) for file in self.files)
+        new_keys = {identify_across_rounds(rollup) for rollup in new_targets}
+        replanned = {
+            rollup.target.id
+            for rollup in deployment.targets
+            if identify_across_rounds(rollup) in new_keys and not is_blocked(rollup)
+        }
+        rendered = {path for rollup in new_targets for path in rollup.changed_files}
+        no_longer_unknown = {
+            rollup.target.id for rollup in self.targets if is_only_unknown_for(rollup, rendered)
+        }
 
-    def add_notes(self, notes_by_path: Mapping[str, str]) -> None:
-        """Attach notes to files, which also raises the commit's risk to at least `review`."""
+        targets = [*deployment.targets, *map(detach_application, new_targets)]
+        reports_by_slug[report.deployment_slug] = replace_targets(deployment, targets)
+        return replace(
+            self,
+            reports=remove_targets(list(reports_by_slug.values()), replanned | no_longer_unknown),
+            files=tuple(_add_readers(file, new_targets) for file in self.files),
+        )
+
+    def flagged_for_review(self, notes_by_path: Mapping[str, str]) -> Self:
+        """Attach notes to files, which raises the commit's risk to at least `review`."""
         files = []
         for file in self.files:
             note = notes_by_path.get(file.path)
             files.append(replace(file, note=note, is_only_input=False) if note else file)
-        self.files = tuple(files)
-
-    def _find_superseded(
-        self, report: PlanReport, new_targets: Sequence[TargetRollup]
-    ) -> set[TargetId]:
-        superseded = set()
-        replanned = {identify_across_rounds(rollup) for rollup in new_targets}
-        for rollup in report.targets:
-            if identify_across_rounds(rollup) in replanned and not is_blocked(rollup):
-                superseded.add(rollup.target.id)
-
-        rendered_files = {path for rollup in new_targets for path in rollup.changed_files}
-        for rollup in self.targets:
-            if is_only_unknown_for(rollup, rendered_files):
-                superseded.add(rollup.target.id)
-        return superseded
+        return replace(self, files=tuple(files))
 
 
 def identify_across_rounds(rollup: TargetRollup) -> tuple[str, bool]:

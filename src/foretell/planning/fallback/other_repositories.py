@@ -20,17 +20,14 @@ from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
 
 
-def dismiss_other_repositories(draft: DraftReport) -> set[str]:
-    """Remove the targets that only seem to read some changed files, and return those files."""
+def dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[str]]:
+    """Return the draft without the targets that only seem to read some files, and those files."""
     targets = draft.targets
     notes = _find_foreign_files(targets)
     paths = set(notes)
 
-    draft.remove_targets(
-        {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
-    )
-    draft.add_notes(notes)
-    return paths
+    foreign = {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
+    return draft.without_targets(foreign).flagged_for_review(notes), paths
 
 
 def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:

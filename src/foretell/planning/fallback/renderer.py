@@ -1,7 +1,10 @@
 """Make four attempts to render the changed files that the regular targets don't show (ADR 41).
 
-A *deployer* is the Flux or Argo CD object that deploys a directory or a chart. Each attempt assumes
-more about the deployers than the one before. The first three get the files that are still
+A *deployer* is the Flux or Argo CD object that deploys a directory or a chart. A `SourceUse` lists
+the changed files that it may read, and has a `diagnostic` if Foretell can't follow it. A file is
+*unrendered* if it has such a deployer, or if no target reads it.
+
+Each attempt assumes more than the one before. The first three get the files that are still
 unrendered, and the last gets those that seem to have no effect:
 
     The deployer of apps/web...     The attempt...
@@ -17,10 +20,7 @@ An assumed render can show a change, but proves nothing, so one without changes 
 from collections.abc import Iterable, Sequence, Set
 from dataclasses import replace
 
-from foretell.discovery.standalone import (
-    find_standalone_deployers,
-    find_standalone_sources,
-)
+from foretell.discovery.standalone import find_standalone_deployers, find_standalone_sources
 from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.store.rows import PlanInputs
@@ -29,11 +29,7 @@ from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import (
-    ASSUMED,
-    TargetRollup,
-    select_affected,
-)
+from foretell.model.rollup import ASSUMED, TargetRollup, select_affected
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.declared import (
     DeclaredFiles,
@@ -58,172 +54,70 @@ from foretell.text.globs import matches_any
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
 
 
-class FallbackRenderer:
-    """Adds assumed targets to a draft, and updates the coverage of its files."""
+async def render_remaining_files(
+    change: PlannedChange, planner: Planner, draft: DraftReport
+) -> DraftReport:
+    """Return the draft with the assumed targets, and with the new coverage of its files."""
+    planner = planner.only_affected()
+    ignored_globs = list(change.discovery.exclude)
+    for policy in change.policies:
+        ignored_globs += policy.undeployed_paths
+    declared = DeclaredFiles()
+    if change.discovery.apps:
+        declared = await planner.isolation.run(read_declared_files, change)
 
-    def __init__(self, change: PlannedChange, planner: Planner, draft: DraftReport) -> None:
-        self._change = change
-        self._planner = planner.only_affected()
-        self._draft = draft
+    # These files need no render, even though one of their deployers can't be followed.
+    draft, foreign_files = dismiss_other_repositories(draft)
+    draft, accepted_files = accept_deployed(draft, declared, change.changes.head)
+    resolved = foreign_files | accepted_files
 
-        self._ignored_globs = list(change.discovery.exclude)
-        for policy in change.policies:
-            self._ignored_globs += policy.undeployed_paths
+    unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
+    draft = await _assume_this_revision(change, planner, draft, unrendered)
+    # This follows attempt 1, because a deployer that names a file outweighs "not deployed".
+    draft = exempt_unread(draft, declared, ignored_globs, change.changes.base)
 
-    async def render_remaining_files(self) -> None:
-        """Run all attempts in order. Each one sees the targets that the earlier ones added."""
-        checkouts = self._change.changes
-        declared = DeclaredFiles()
-        if self._change.discovery.apps:
-            declared = await self._planner.isolation.run(read_declared_files, self._change)
+    unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
+    draft = await _assume_deployers_are_deployed(change, planner, draft, unrendered)
 
-        # These files need no render, even though one of their deployers can't be followed.
-        resolved = dismiss_other_repositories(self._draft)
-        resolved |= accept_deployed(self._draft, declared, checkouts.head)
+    unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
+    draft = await _render_without_deployers(change, planner, draft, unrendered)
 
-        await self._assume_this_revision(self._find_unrendered_files(resolved))
-        # This comes second, because a deployer that names a file outweighs "not deployed".
-        exempt_unread(self._draft, declared, self._ignored_globs, checkouts.base)
+    if change.is_discovered:
+        without_effect = _find_files_without_effect(draft, ignored_globs)
+        draft = await _render_unplanned_sources(change, planner, draft, without_effect)
+    return draft
 
-        await self._assume_deployers_are_deployed(self._find_unrendered_files(resolved))
-        await self._render_without_deployers(self._find_unrendered_files(resolved))
-        if self._change.is_discovered:
-            await self._render_unplanned_sources(self._find_files_without_effect())
 
-    async def _assume_this_revision(self, unrendered: UsesByFile) -> None:
-        """Attempt 1: plan the same targets again, as if each deployer deployed this revision.
+async def _assume_this_revision(
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+) -> DraftReport:
+    """Attempt 1: plan the same targets again, as if each deployer deployed this revision.
 
-        That helps if a deployer tracks another branch or a tag, or names a GitRepository that no
-        file defines. Everything else about the deployer is known, so this is the most exact render.
-        """
-        has_file_without_deployer = any(not uses for uses in unrendered.values())
-        for report in self._draft.reports:
-            uses = [use for use in list_uses([report]) if use.has_other_source]
-            may_help = has_file_without_deployer or any(use.diagnostic for use in uses)
-            if not (uses and may_help):
-                continue
+    That helps if a deployer tracks another branch or a tag, or names a GitRepository that no
+    file defines. Everything else about the deployer is known, so this is the most exact render.
+    """
+    has_file_without_deployer = any(not uses for uses in unrendered.values())
+    original_reports = draft.reports
+    for report in original_reports:
+        uses = [use for use in list_uses([report]) if use.has_other_source]
+        may_help = has_file_without_deployer or any(use.diagnostic for use in uses)
+        if not (uses and may_help):
+            continue
 
-            assumption = Assumption(
-                AssumptionKind.THIS_REVISION, describe_sources(uses), confirm_sources(uses)
-            )
-            inputs = _assume_for_all(self._change.get_inputs(report.deployment_slug), assumption)
-            (assumed_report,) = await self._planner.plan([inputs])
-
-            originals = {identify_across_rounds(rollup): rollup for rollup in report.targets}
-            shown = []
-            for assumed in assumed_report.targets:
-                original = originals.get(identify_across_rounds(assumed))
-                if _shows_more(assumed, original, unrendered):
-                    shown.append(assumed)
-            self._draft.add_targets(report, shown)
-
-    async def _assume_deployers_are_deployed(self, unrendered: UsesByFile) -> None:
-        """Attempt 2: follow the deployers that name a file, but that no target contains.
-
-        Such an object may be applied by hand, or be switched on in another repository.
-        """
-        unread = {path: uses for path, uses in unrendered.items() if not uses}
-        if not unread:
-            return
-
-        reports, _ = await plan_standalone(
-            find_standalone_deployers, self._change, self._planner, unread
+        assumption = Assumption(
+            AssumptionKind.THIS_REVISION, describe_sources(uses), confirm_sources(uses)
         )
+        inputs = _assume_for_all(change.get_inputs(report.deployment_slug), assumption)
+        (assumed_report,) = await planner.plan([inputs])
 
+        originals = {identify_across_rounds(rollup): rollup for rollup in report.targets}
         shown = []
-        for rollup in select_affected(list_targets(reports)):
-            has_result = bool(rollup.resources) or lacks_only_deployers(rollup)
-            reads_unread_file = not rollup.changed_files.isdisjoint(unread)
-            if rollup.has_crashed or (has_result and reads_unread_file):
-                shown.append(rollup)
-        self._add_standalone_targets(reports, shown)
-
-    async def _render_without_deployers(self, unrendered: UsesByFile) -> None:
-        """Attempt 3: render the outermost overlays, charts and manifests that read a file.
-
-        They get the namespace and the values files of a deployer that names them, and nothing else.
-        """
-        if not unrendered:
-            return
-
-        reports, sources = await plan_standalone(
-            find_standalone_sources, self._change, self._planner, unrendered
-        )
-        tried = select_affected(list_targets(reports))
-        shown = [rollup for rollup in tried if _adds_information(rollup, unrendered)]
-        self._add_standalone_targets(reports, shown)
-
-        draft = self._draft
-        draft.files = tuple(explain_unread(file, tried, sources) for file in draft.files)
-        draft.suggestions += suggest_entries(self._change, draft.files, tried, sources)
-
-    async def _render_unplanned_sources(self, without_effect: UsesByFile) -> None:
-        """Attempt 4: render the sources that discovery left out, in case it guessed wrong."""
-        if not without_effect:
-            return
-
-        # These sources are most likely not deployed, so a rule must not block because of them.
-        planner = replace(self._planner, policies=())
-        reports, sources = await plan_standalone(
-            find_unplanned_sources, self._change, planner, without_effect
-        )
-        targets = list_targets(reports)
-        shown = [rollup for rollup in targets if rollup.resources or rollup.has_crashed]
-        self._add_standalone_targets(reports, shown)
-
-        notes = dict.fromkeys(without_effect, _TOO_MANY_SOURCES) if sources.are_too_many else {}
-        for rollup in filter(fails_on_assumption, targets):
-            note = f"{rollup.target.resource_name} no longer renders on its own"
-            notes |= dict.fromkeys(rollup.changed_files, note)
-        self._draft.add_notes(notes)
-
-    def _add_standalone_targets(
-        self, standalone_reports: Sequence[PlanReport], targets: Sequence[TargetRollup]
-    ) -> None:
-        """Add targets to the only deployment, or else to a separate one named `ASSUMED`."""
-        if not targets:
-            return
-
-        if len(self._draft.reports) == 1:  # scripts expect one plan for one deployment
-            report = self._draft.reports[0]
-        else:
-            report = replace(
-                standalone_reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=()
-            )
-        self._draft.add_targets(report, targets)
-
-    def _find_unrendered_files(self, resolved: Set[str]) -> UsesByFile:
-        """Return the files that no target reads, or whose deployer can't be followed."""
-        paths = []
-        for file in self._draft.files:
-            if file.is_unread and not matches_any(file.path, self._ignored_globs):
-                paths.append(file.path)
-
-        uses = self._draft.uses
-        for use in uses:
-            if use.diagnostic:
-                paths += sorted(set(use.files) - resolved)
-        return _group_by_file(uses, paths)
-
-    def _find_files_without_effect(self) -> UsesByFile:
-        """Return the changed files for which the report would show no change and no warning."""
-        targets_with_effect = _find_targets_with_effect(self._draft.targets)
-
-        paths = []
-        for file in self._draft.files:
-            has_warning = file.coverage is Coverage.NOT_COVERED
-            has_effect = not targets_with_effect.isdisjoint(file.targets)
-            if not (has_warning or has_effect or matches_any(file.path, self._ignored_globs)):
-                paths.append(file.path)
-        return _group_by_file(self._draft.uses, paths)
-
-
-def _group_by_file(uses: Iterable[SourceUse], paths: Iterable[str]) -> UsesByFile:
-    uses_by_file: dict[str, list[SourceUse]] = {path: [] for path in paths}
-    for use in uses:
-        for path in uses_by_file.keys() & use.files:
-            uses_by_file[path].append(use)
-    return uses_by_file
+        for assumed in assumed_report.targets:
+            original = originals.get(identify_across_rounds(assumed))
+            if _improves_on_original(assumed, original, unrendered):
+                shown.append(assumed)
+        draft = draft.merged_with(report, shown)
+    return draft
 
 
 def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
@@ -237,12 +131,156 @@ def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
     return replace(inputs, assumptions=assumptions, base_configs=base_configs)
 
 
+def _improves_on_original(
+    assumed: TargetRollup, original: TargetRollup | None, unrendered: UsesByFile
+) -> bool:
+    """Return whether a result of attempt 1 should replace the one without the assumption."""
+    if _is_proven_unchanged(assumed):
+        return False
+    if original and (is_blocked(original) or original.has_crashed):
+        return False  # an assumption must not make a failed check pass
+    if assumed.has_crashed:
+        return True  # a timeout, for example, is never hidden (ADR 50)
+
+    if original and lacks_only_deployers(original):
+        assumption_applies = any(use.diagnostic and use.has_other_source for use in original.uses)
+        loses_diff = bool(original.resources) and not assumed.resources
+        return assumption_applies and not loses_diff
+
+    showed_nothing = original is None or _is_proven_unchanged(original)
+    return showed_nothing and not assumed.changed_files.isdisjoint(unrendered)
+
+
+async def _assume_deployers_are_deployed(
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+) -> DraftReport:
+    """Attempt 2: follow the deployers that name a file, but that no target contains.
+
+    Such an object may be applied by hand, or be switched on in another repository.
+    """
+    without_deployer = {path: uses for path, uses in unrendered.items() if not uses}
+    if not without_deployer:
+        return draft
+
+    reports, _ = await plan_standalone(find_standalone_deployers, change, planner, without_deployer)
+
+    shown = []
+    for rollup in select_affected(list_targets(reports)):
+        has_result = bool(rollup.resources) or lacks_only_deployers(rollup)
+        reads_such_a_file = not rollup.changed_files.isdisjoint(without_deployer)
+        if rollup.has_crashed or (has_result and reads_such_a_file):
+            shown.append(rollup)
+    return _add_standalone_targets(draft, reports, shown)
+
+
+async def _render_without_deployers(
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+) -> DraftReport:
+    """Attempt 3: render the outermost overlays, charts and manifests that read a file.
+
+    They get the namespace and the values files of a deployer that names them, and nothing else.
+    """
+    if not unrendered:
+        return draft
+
+    reports, sources = await plan_standalone(find_standalone_sources, change, planner, unrendered)
+    tried = select_affected(list_targets(reports))
+    shown = [rollup for rollup in tried if _adds_information(rollup, unrendered)]
+    draft = _add_standalone_targets(draft, reports, shown)
+
+    files = tuple(explain_unread(file, tried, sources) for file in draft.files)
+    suggestions = suggest_entries(change, files, tried, sources)
+    return replace(draft, files=files, suggestions=(*draft.suggestions, *suggestions))
+
+
+def _adds_information(rollup: TargetRollup, unrendered: UsesByFile) -> bool:
+    """Return whether a result of attempt 3 has changes, or a new reason to be Unknown."""
+    if rollup.resources:
+        return True
+    if _is_proven_unchanged(rollup):
+        return False
+
+    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
+    for path in rollup.changed_files:
+        for use in unrendered.get(path, ()):
+            if use.diagnostic and use.diagnostic.reason in reasons:
+                return False
+    return True
+
+
+async def _render_unplanned_sources(
+    change: PlannedChange, planner: Planner, draft: DraftReport, without_effect: UsesByFile
+) -> DraftReport:
+    """Attempt 4: render the sources that discovery left out, in case it guessed wrong."""
+    if not without_effect:
+        return draft
+
+    # These sources are most likely not deployed, so a rule must not block because of them.
+    planner = replace(planner, policies=())
+    reports, sources = await plan_standalone(
+        find_unplanned_sources, change, planner, without_effect
+    )
+    targets = list_targets(reports)
+    shown = [rollup for rollup in targets if rollup.resources or rollup.has_crashed]
+    draft = _add_standalone_targets(draft, reports, shown)
+
+    notes = dict.fromkeys(without_effect, _TOO_MANY_SOURCES) if sources.are_too_many else {}
+    for rollup in filter(fails_on_assumption, targets):
+        note = f"{rollup.target.resource_name} no longer renders on its own"
+        notes |= dict.fromkeys(rollup.changed_files, note)
+    return draft.flagged_for_review(notes)
+
+
+def _add_standalone_targets(
+    draft: DraftReport, standalone_reports: Sequence[PlanReport], targets: Sequence[TargetRollup]
+) -> DraftReport:
+    """Add targets to the only deployment, or else to a separate one named `ASSUMED`."""
+    if not targets:
+        return draft
+
+    if len(draft.reports) == 1:  # scripts expect one plan for one deployment
+        report = draft.reports[0]
+    else:
+        report = replace(
+            standalone_reports[0], deployment_slug=ASSUMED, deployment_name=ASSUMED, targets=()
+        )
+    return draft.merged_with(report, targets)
+
+
+def _find_unrendered_files(
+    draft: DraftReport, ignored_globs: Sequence[str], resolved: Set[str]
+) -> UsesByFile:
+    paths = []
+    for file in draft.files:
+        if file.is_unread and not matches_any(file.path, ignored_globs):
+            paths.append(file.path)
+
+    uses = draft.uses
+    for use in uses:
+        if use.diagnostic:
+            paths += sorted(set(use.files) - resolved)
+    return _group_by_file(uses, paths)
+
+
+def _find_files_without_effect(draft: DraftReport, ignored_globs: Sequence[str]) -> UsesByFile:
+    """Return the changed files for which the report would show no change and no warning."""
+    targets_with_effect = _find_targets_with_effect(draft.targets)
+
+    paths = []
+    for file in draft.files:
+        has_warning = file.coverage is Coverage.NOT_COVERED
+        has_effect = not targets_with_effect.isdisjoint(file.targets)
+        if not (has_warning or has_effect or matches_any(file.path, ignored_globs)):
+            paths.append(file.path)
+    return _group_by_file(draft.uses, paths)
+
+
 def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
     """Return the targets whose files may cause a change, in themselves or in an application."""
     ids = set()
     clusters = set()
     for rollup in targets:
-        if rollup.has_changes is False:  # None means Unknown
+        if _is_proven_unchanged(rollup):
             continue
         ids.add(rollup.target.id)
         if any(change.kind in DEPLOYER_KINDS for change in rollup.resources):
@@ -256,36 +294,13 @@ def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
     return ids
 
 
-def _shows_more(
-    assumed: TargetRollup, original: TargetRollup | None, unrendered: UsesByFile
-) -> bool:
-    """Return whether a target shows more with the assumption than without it."""
-    if assumed.has_changes is False:
-        return False
-    if original and (is_blocked(original) or original.has_crashed):
-        return False  # an assumption must not make a failed check pass
-    if assumed.has_crashed:
-        return True
-
-    if original and lacks_only_deployers(original):
-        assumption_applies = any(use.diagnostic and use.has_other_source for use in original.uses)
-        loses_diff = bool(original.resources) and not assumed.resources
-        return assumption_applies and not loses_diff
-
-    showed_nothing = original is None or original.has_changes is False
-    return showed_nothing and not assumed.changed_files.isdisjoint(unrendered)
+def _group_by_file(uses: Iterable[SourceUse], paths: Iterable[str]) -> UsesByFile:
+    uses_by_file: dict[str, list[SourceUse]] = {path: [] for path in paths}
+    for use in uses:
+        for path in uses_by_file.keys() & use.files:
+            uses_by_file[path].append(use)
+    return uses_by_file
 
 
-def _adds_information(rollup: TargetRollup, unrendered: UsesByFile) -> bool:
-    """Return whether a render has changes, or is Unknown for other reasons than its deployers."""
-    if rollup.resources:
-        return True
-    if rollup.has_changes is False:
-        return False
-
-    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
-    for path in rollup.changed_files:
-        for use in unrendered.get(path, ()):
-            if use.diagnostic and use.diagnostic.reason in reasons:
-                return False
-    return True
+def _is_proven_unchanged(rollup: TargetRollup) -> bool:
+    return rollup.has_changes is False  # None means Unknown
