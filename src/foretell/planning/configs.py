@@ -9,7 +9,7 @@ with certain settings. If only the head's config were planned, a pull request co
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
@@ -39,19 +39,17 @@ _MARKER_FILES: dict[Tool, Sequence[str]] = {
 
 @dataclass(frozen=True, slots=True)
 class PullRequestConfigs:
-    """The inventories of both revisions, under each config.
+    """The configs to plan. Each holds the targets of *both* revisions' files.
 
     Attributes:
-        head_config: The same object as the first base config, unless the pull request edits it.
-        base_configs: The base's config, followed by one for the lost targets if there are any.
+        original: From the target branch's `foretell.yaml`.
+        edited: From the pull request's `foretell.yaml`, unless that is equivalent.
+        lost: Only the lost targets, if there are any.
     """
 
-    head_config: RevisionInventories
-    base_configs: Sequence[RevisionInventories]
-
-    @property
-    def differ(self) -> bool:
-        return self.head_config is not self.base_configs[0] or len(self.base_configs) > 1
+    original: RevisionInventories
+    edited: RevisionInventories | None = None
+    lost: RevisionInventories | None = None
 
 
 def find_configs(
@@ -59,18 +57,16 @@ def find_configs(
 ) -> PullRequestConfigs:
     """Return the configs, given each revision's `foretell.yaml`."""
     if base.lists_deployments:
-        unchanged = RevisionInventories(base, base)
-        if head.lists_deployments and _differ_at_most_in_policies(base, head):
-            return PullRequestConfigs(unchanged, [unchanged])
-        base_configs: Sequence[RevisionInventories] = [unchanged]
+        configs = PullRequestConfigs(original=RevisionInventories(base, base))
+        edits_list = not (head.lists_deployments and _differ_at_most_in_policies(base, head))
     else:
-        discovered = _discover_configs(base, head, changes, origin)
-        if not head.lists_deployments:
-            return discovered
-        base_configs = discovered.base_configs
+        configs = _discover_configs(base, head, changes, origin)
+        edits_list = head.lists_deployments
 
-    head_config = pair_listed_inventories(base, head, changes.base, changes.head)
-    return PullRequestConfigs(head_config, base_configs)
+    if edits_list:  # the pull request adds, changes or removes the list of deployments
+        edited = pair_listed_inventories(base, head, changes.base, changes.head)
+        return replace(configs, edited=edited)
+    return configs
 
 
 def _differ_at_most_in_policies(base: LoadedInventory, head: LoadedInventory) -> bool:
@@ -101,17 +97,18 @@ def _discover_configs(
     base_tree, head_tree = files.revisions
     in_base = discover_repository(RepositoryFiles([base_tree]), origin, base.discovery)
     in_both = discover_both_revisions(base.discovery)
-    base_configs = [make_config(in_both)]
+    original = make_config(in_both)
 
-    lost = list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths))
-    if lost:
-        restored = [replace(target, revision=HEAD) for target in lost]
-        base_configs.append(make_config(replace(in_both, targets=[*lost, *restored])))
+    lost = None
+    if at_base := list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths)):
+        # A target belongs to one revision. Without a twin at the head, it would count as removed.
+        at_head = [replace(target, revision=HEAD) for target in at_base]
+        lost = make_config(replace(in_both, targets=[*at_base, *at_head]))
 
-    head_config = base_configs[0]
+    edited = None
     if differ_in_more_than_stacks(base.discovery, head.discovery):
-        head_config = make_config(discover_both_revisions(head.discovery))
-    return PullRequestConfigs(head_config, base_configs)
+        edited = make_config(discover_both_revisions(head.discovery))
+    return PullRequestConfigs(original, edited, lost)
 
 
 def _find_lost_targets(
@@ -130,7 +127,7 @@ def _find_lost_targets(
 
     for target in in_base:
         if not _has_its_files(target, head_paths):
-            continue
+            continue  # the pull request really deletes it
 
         secrets = tuple(path for path in target.cluster_secrets if path in head_paths)
         counterpart = planned.get(_identify(target))
@@ -138,7 +135,7 @@ def _find_lost_targets(
             yield replace(target, cluster_secrets=secrets)
 
 
-def _identify(target: DiscoveredTarget) -> tuple[object, ...]:
+def _identify(target: DiscoveredTarget) -> Hashable:
     """Return a key that is equal for targets that have the same names, and render alike."""
     tool = _SAME_RENDERER.get(target.tool, target.tool)
     return target.names, tool, target.path, target.files, target.variant.state

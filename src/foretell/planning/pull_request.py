@@ -11,7 +11,7 @@ The base is the tip of the target branch, and the head is the result of the merg
 are untrusted, so call `read_pull_request` only in the sandbox.
 """
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 
 from foretell.discovery.repository import RepositoryOrigin
@@ -20,12 +20,14 @@ from foretell.engine.store.rows import PlanInputs
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import Checkout
-from foretell.model.inventory import CompareSettings, Inventory
+from foretell.model.inventory import Inventory, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange
 from foretell.planning.configs import PullRequestConfigs, find_configs
 from foretell.planning.inventory_changes import describe_inventory_changes
 from foretell.system.reads import Changes
+
+_InputsBySlug = Mapping[str, Sequence[PlanInputs]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +56,17 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     inventory_changes = describe_inventory_changes(base, head, changes, locator)
 
     configs = find_configs(base, head, changes, files.origin)
-    planned = configs.head_config
+    planned = configs.edited or configs.original
     all_inputs = planned.make_plan_inputs(files.base, files.head, changes)
-    if configs.differ:
-        edits_only_inventory = changes.files == set(paths)
-        all_inputs = _apply_base_configs(
-            all_inputs, configs, files, base, plans_base_configs=not edits_only_inventory
-        )
+    if configs.edited or configs.lost:  # otherwise, the head's config isn't used at all
+        base_inputs = _group_base_inputs(configs, files)
+        # If only the inventory changes, the base's config renders the same files on both sides.
+        if changes.files != set(paths):
+            all_inputs = _add_base_targets(all_inputs, base_inputs)
+        all_inputs = [
+            _restrict(inputs, base_inputs, base, configs.original.newcomers)
+            for inputs in all_inputs
+        ]
 
     check_approvers(head.approvers, planned.head)
     weakenings = list_weakenings(base.approvers, head.approvers, planned)
@@ -89,52 +95,48 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     )
 
 
-def _apply_base_configs(
-    head_inputs: Sequence[PlanInputs],
-    configs: PullRequestConfigs,
-    files: PullRequestFiles,
-    base: LoadedInventory,
-    *,
-    plans_base_configs: bool,
-) -> list[PlanInputs]:
-    """Give each deployment the base's settings and authority, and optionally the base's targets."""
-    base_configs_by_slug: dict[str, list[PlanInputs]] = {}
-    for config in configs.base_configs:
+def _group_base_inputs(configs: PullRequestConfigs, files: PullRequestFiles) -> _InputsBySlug:
+    """Return each deployment's inputs under the configs that the pull request can't edit."""
+    inputs_by_slug: dict[str, list[PlanInputs]] = {}
+    for config in filter(None, (configs.original, configs.lost)):
         for inputs in config.make_plan_inputs(files.base, files.head, files.changes):
-            base_configs_by_slug.setdefault(inputs.deployment.slug, []).append(inputs)
+            inputs_by_slug.setdefault(inputs.deployment.slug, []).append(inputs)
+    return inputs_by_slug
 
+
+def _add_base_targets(
+    head_inputs: Sequence[PlanInputs], base_inputs: _InputsBySlug
+) -> list[PlanInputs]:
+    """Also plan each deployment as the base defines it, even if the head has dropped it."""
     inputs_by_slug = {inputs.deployment.slug: inputs for inputs in head_inputs}
-    if plans_base_configs:
-        # A deployment that the head has dropped needs empty inputs to carry its base configs.
-        for slug, base_configs in base_configs_by_slug.items():
-            empty = replace(base_configs[0], inventory=Inventory(), base=Inventory())
-            inputs_by_slug.setdefault(slug, empty)
-
-    restricted = []
-    for slug, inputs in sorted(inputs_by_slug.items()):
-        base_configs = base_configs_by_slug.get(slug, [])
-        inputs = _keep_plan_settings(inputs, base_configs, base.compare)
-        if plans_base_configs:
-            inputs = replace(inputs, base_configs=tuple(base_configs))
-
-        if base.lists_deployments:
-            authority = [base.inventory]
-        else:
-            authority = _list_discovered_authority(base_configs, configs.base_configs[0].newcomers)
-        restricted.append(replace(inputs, authority=tuple(authority)))
-    return restricted
+    for slug, trusted in base_inputs.items():
+        without_targets = replace(trusted[0], inventory=Inventory(), base=Inventory())
+        inputs = inputs_by_slug.get(slug, without_targets)
+        inputs_by_slug[slug] = replace(inputs, base_configs=tuple(trusted))
+    return [inputs_by_slug[slug] for slug in sorted(inputs_by_slug)]
 
 
-def _keep_plan_settings(
-    inputs: PlanInputs, base_configs: Sequence[PlanInputs], compare: CompareSettings
+def _restrict(
+    inputs: PlanInputs, base_inputs: _InputsBySlug, base: LoadedInventory, newcomers: Set[str]
 ) -> PlanInputs:
-    """Give both sides the base's `plan` settings. A new deployment can't turn its plans off."""
-    if base_configs:
-        settings = base_configs[0].deployment.plan
+    """Impose the base's `plan` settings and authority on a deployment that the head defines."""
+    trusted = base_inputs.get(inputs.deployment.slug, ())
+    if trusted:
+        settings = trusted[0].deployment.plan
     else:
-        proposed = inputs.deployment.plan
-        settings = replace(proposed, enabled=proposed.enabled or None, compare=compare)
+        # A new deployment can't choose its own `ignore` or `showNames`, or turn its plans off.
+        settings = replace(inputs.deployment.plan, compare=base.compare)
+        if settings.enabled is False:
+            settings = replace(settings, enabled=None)  # the agent's default
 
+    if base.lists_deployments:
+        authority = [base.inventory]
+    else:
+        authority = _list_discovered_authority(trusted, newcomers)
+    return replace(_with_settings_on_both_sides(inputs, settings), authority=tuple(authority))
+
+
+def _with_settings_on_both_sides(inputs: PlanInputs, settings: PlanSettings) -> PlanInputs:
     base = inputs.base or Inventory()
     deployments = []
     for deployment in base.deployments:
@@ -149,7 +151,7 @@ def _keep_plan_settings(
 
 
 def _list_discovered_authority(
-    base_configs: Sequence[PlanInputs], newcomers: Set[str]
+    trusted: Sequence[PlanInputs], newcomers: Set[str]
 ) -> list[Inventory]:
     """Return the inventories whose secrets, URLs and tools a discovered deployment may use.
 
@@ -157,8 +159,8 @@ def _list_discovered_authority(
     They grant nothing, or a new directory could obtain that environment's credentials.
     """
     inventories = []
-    for config in base_configs:
-        for inventory in filter(None, (config.inventory, config.base)):
+    for inputs in trusted:
+        for inventory in filter(None, (inputs.inventory, inputs.base)):
             resources = [
                 resource for resource in inventory.resources if resource.identifier not in newcomers
             ]
