@@ -22,7 +22,7 @@ class PlannedChange:
     """The deployments to plan for a change, and the settings and policies that apply to it.
 
     `local.py` and `pull_request.py` build it. Settings come from the base revision, so that a
-    change can't exclude or ignore itself. Only a local plan uses a new or uncommitted inventory's.
+    change can't exclude or ignore itself. `local.py` has exceptions for new and uncommitted files.
 
     Attributes:
         changes: The directories of both checkouts, and the files that differ between them.

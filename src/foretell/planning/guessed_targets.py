@@ -11,9 +11,7 @@ from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
 from foretell.model.invocation import Status
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import (
-    TargetRollup,
-)
+from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, remove_targets
 from foretell.reasons import Reason
@@ -23,10 +21,12 @@ from foretell.report.changes.target_status import is_blocked
 def remove_unproven_targets(
     change: PlannedChange, reports: Sequence[PlanReport]
 ) -> list[PlanReport]:
-    """Remove the results that a directory can't prove if no Flux or Argo CD object deploys it.
+    """Remove the unreliable results of directories that no Flux or Argo CD object deploys.
 
-    These are "No changes" for a changed file, and the deletion of a plain manifest's objects. The
-    files then count as unread, and `fallback/` handles them.
+    - "No changes" although a file changed: the real deployment may use other values.
+    - The deletion of plain manifests: if they were applied by hand, their objects stay.
+
+    The files then count as unread, and `fallback/` handles them.
     """
     unproven = set()
     for rollup in list_targets(reports):
@@ -72,8 +72,8 @@ def remove_unused_defaults(
 
         is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
         for rollup in defaults:
-            is_redundant = is_shown_elsewhere and _only_lacks_values(rollup)
-            if is_redundant or _cannot_render_without_values(rollup):
+            is_redundant = is_shown_elsewhere and _edits_disabled_template(rollup)
+            if is_redundant or _needs_values_file(rollup):
                 unused.add(rollup.target.id)
 
     applications = {rollup.target.id for rollup in targets if rollup.target.parent_id in unused}
@@ -109,19 +109,17 @@ def _renders(rollup: TargetRollup) -> bool:
     return rollup.status is Status.COMPLETED and not has_error
 
 
-def _cannot_render_without_values(rollup: TargetRollup) -> bool:
-    """Return whether the defaults fail at the base, or give no definite result.
-
-    The latter counts for a new chart, and for one that already needs placeholders at the base.
-    """
+def _needs_values_file(rollup: TargetRollup) -> bool:
+    """Return whether a chart's defaults were never usable, so this change didn't break them."""
     if rollup.has_crashed:
-        return False
+        return False  # a timeout, for example, proves nothing about the chart
 
     reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
-    if Reason.OLD_ERROR in reasons or Reason.REPAIRED in reasons:
+    fails_at_base = Reason.OLD_ERROR in reasons or Reason.REPAIRED in reasons
+    if fails_at_base:
         return True
 
-    # A render with placeholders is still worth showing if it has a definite diff.
+    # Placeholders stand in for `required` values. Such a render is kept if it has a definite diff.
     needs_placeholders = any(
         diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_preexisting
         for diagnostic in rollup.diagnostics
@@ -130,7 +128,7 @@ def _cannot_render_without_values(rollup: TargetRollup) -> bool:
     return (is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
 
 
-def _only_lacks_values(rollup: TargetRollup) -> bool:
+def _edits_disabled_template(rollup: TargetRollup) -> bool:
     """Return whether a changed template is turned off in the defaults."""
     reasons = {diagnostic.reason for diagnostic in rollup.diagnostics if is_unknown([diagnostic])}
     return not rollup.resources and reasons == {Reason.UNSEEN_CHANGE}

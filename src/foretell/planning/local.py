@@ -1,8 +1,13 @@
 """Read the change between two revisions that the user trusts, for a local plan.
 
 The inventory (`foretell.yaml`) is read at both revisions, so a plan also shows added and removed
-targets. Policies come from the base, and the head can only add to them. Otherwise, a change could
-remove the rule that denies it. `pull_request.py` is the stricter variant for an untrusted head.
+targets. A change must not weaken its own check, so the settings come from:
+
+    policies                     the base, plus any that the head adds
+    `ignore`, `maskNames`, ...   the base
+    `discovery`                  the base, or the work tree while its edits are uncommitted
+
+`pull_request.py` is the stricter variant for an untrusted head.
 """
 
 import asyncio
@@ -58,7 +63,7 @@ async def read_local_change(
         log: Receives notes and warnings for the user.
 
     Raises:
-        ForelogError: A revision or an inventory can't be read.
+        ForetellError: A revision or an inventory can't be read.
     """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
     root, locator = locate_inventory(file, start)
@@ -97,7 +102,7 @@ async def read_local_change(
 
     provider = CheckoutProvider(make_agent_settings(settings, trusted=True))
     changes = await provider.compare(base.checkout, head.checkout)
-    in_effect = inventories.head if files.has_uncommitted_edits else inventories.base
+    discovery_source = inventories.head if files.has_uncommitted_edits else inventories.base
     return PlannedChange(
         base=base.checkout,
         head=head.checkout,
@@ -108,7 +113,7 @@ async def read_local_change(
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,
-        packed_discovery=in_effect.packed_discovery.without_overrides(),
+        packed_discovery=discovery_source.packed_discovery.without_overrides(),
         compare=inventories.base.compare,
         assumptions=inventories.assumptions,
         is_discovered=inventories.is_discovered,
@@ -123,7 +128,7 @@ class _InventoryFiles:
 
     Attributes:
         paths: Relative to the repository: the head's, and then the base's if that differs.
-        has_uncommitted_edits: If so, the edited settings apply, so that users can try them out.
+        has_uncommitted_edits: If so, the edited `discovery` applies, so that users can try it out.
     """
 
     base: Path | None
@@ -179,25 +184,26 @@ def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, Inv
     path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
     root = find_work_tree(path if file else path.parent)
 
-    # Keep the path as it was typed. A link in the work tree must not choose the base's inventory.
-    typed_path = _make_absolute_like_shell(start / (file or DEFAULT_FILE))
-    for ancestor in (*reversed(typed_path.parents), typed_path):
-        if ancestor.resolve() == root:
-            relative_path = typed_path.relative_to(ancestor)
-            break
-    else:
-        relative_path = path.relative_to(root)
-
+    relative_path = _find_typed_path(start / (file or DEFAULT_FILE), root) or path.relative_to(root)
     if file:
         return root, InventoryLocator((relative_path,))
     return root, InventoryLocator((relative_path, Path(DEFAULT_FILE)))
 
 
-def _make_absolute_like_shell(path: Path) -> Path:
-    """Make a path absolute without resolving links. Unlike `$PWD`, `Path.cwd` resolves them."""
-    shell_directory = Path(os.environ.get("PWD", "."))
+def _find_typed_path(path: Path, root: Path) -> Path | None:
+    """Return `path` relative to `root` with its links unresolved, or None if it bypasses `root`.
+
+    If a change makes `foretell.yaml` a link to `lax.yaml`, the base must still be read from its own
+    `foretell.yaml`.
+    """
+    shell_directory = Path(os.environ.get("PWD", "."))  # unlike `Path.cwd`, it preserves links
     directory = shell_directory if shell_directory.resolve() == Path.cwd() else Path.cwd()
-    return Path(os.path.abspath(directory / path))
+    absolute = Path(os.path.abspath(directory / path))
+
+    for ancestor in (*reversed(absolute.parents), absolute):
+        if ancestor.resolve() == root:
+            return absolute.relative_to(ancestor)
+    return None
 
 
 async def read_origin(root: Path) -> RepositoryOrigin:

@@ -89,7 +89,9 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
     _, peers = change.select_deployments(report.deployment_slug)
     (amended,) = await planner.plan([replace(inputs, amendments=amendments)], peers)
     has_crashed = any(rollup.has_crashed for rollup in amended.targets)
-    return report if has_crashed or amended.status is PlanStatus.FAILED else amended
+    if has_crashed or amended.status is PlanStatus.FAILED:
+        return report  # the findings still block
+    return amended
 
 
 async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
@@ -118,7 +120,7 @@ async def _find_reverts(
 ) -> dict[_Refusal, Finding]:
     """Return a note for each finding whose field had the proposed value in one of the commits."""
     replacements: dict[_Refusal, Finding] = {}
-    remaining = set(refusals)
+    remaining = refusals
     for commit in commits[:_MAX_CANDIDATES]:
         if not remaining:
             break
@@ -127,15 +129,19 @@ async def _find_reverts(
         earlier_to_head = await _plan_between(planner, inputs, earlier, change.head)
         earlier_to_base = await _plan_between(planner, inputs, earlier, change.base)
 
-        for refusal in list(remaining):
+        try_older = set()
+        for refusal in remaining:
             finding = refusal.finding
             to_base = earlier_to_base.get(refusal.target_ref)
             to_head = earlier_to_head.get(refusal.target_ref)
             if to_base is None or _may_add_object(to_base, finding):
-                remaining.remove(refusal)  # the object may have been created with the base's value
-            elif _is_refused(to_base, finding) and _keeps_field(to_head, finding):
+                continue  # it keeps blocking: the object may be created with the base's value
+
+            if _is_refused(to_base, finding) and _keeps_field(to_head, finding):
                 replacements[refusal] = _make_note(finding, commit)
-                remaining.remove(refusal)
+            else:
+                try_older.add(refusal)
+        remaining = try_older
     return replacements
 
 
@@ -194,7 +200,7 @@ def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
     for change in earlier.resources:
         if change.title == finding.object:
             return change.action is Action.MODIFY and not change.immutable_fields
-    return True
+    return True  # the diff omits the object, so it's unchanged
 
 
 def _make_note(finding: Finding, commit: str) -> Finding:

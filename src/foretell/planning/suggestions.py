@@ -54,24 +54,25 @@ def collect_suggestions(
     if not change.is_discovered:
         return None  # an inventory that lists its deployments can't have `discovery`
 
-    suggestions = [ambiguity.suggestion for ambiguity in change.ambiguities]
-    suggestions += (cast(Suggestion, _decode(text)) for text in file_suggestions)
-    # The block is optional if it would only remove pre-existing notes.
-    is_needed = any(suggestions)
+    for_files = [ambiguity.suggestion for ambiguity in change.ambiguities]
+    for_files += (cast(Suggestion, _decode(text)) for text in file_suggestions)
+    for_warnings: list[tuple[Diagnostic, Suggestion]] = []
     for rollup in targets:
-        for diagnostic in _list_warnings(rollup):
-            settings = list(_list_settings(rollup, diagnostic))
-            suggestions += settings
-            if settings and not diagnostic.is_preexisting:
-                is_needed = True
+        for warning in _list_warnings(rollup):
+            for_warnings += ((warning, setting) for setting in _list_settings(rollup, warning))
+    entries = _propose_entries(change.proposals, targets, change.listed_apps)
 
-    merged = merge_suggestions(suggestions)
-    if entries := _propose_entries(change.proposals, targets, change.listed_apps):
+    merged = merge_suggestions([*for_files, *(setting for _, setting in for_warnings)])
+    if entries:
         apps = merged.setdefault("apps", {"paths": {}})
         apps["paths"].update(entries)
-        is_needed |= any(is_unknown(rollup.diagnostics) for rollup in targets)
     if not merged:
         return None
+
+    # The block is optional if it would only remove pre-existing notes.
+    resolves_new_warning = any(not warning.is_preexisting for warning, _ in for_warnings)
+    resolves_unknown = bool(entries) and any(is_unknown(rollup.diagnostics) for rollup in targets)
+    is_needed = any(for_files) or resolves_new_warning or resolves_unknown
 
     text = "\n  ".join(["discovery:", *format_suggestion(merged, max_width=_MAX_WIDTH)])
     return InventorySuggestions(change.inventory_paths[0], text, is_needed)
@@ -164,7 +165,7 @@ def _propose_entries(
 
     # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
     for path in paths_with_invalid_default:
-        environments = entries.get(path)
+        environments = entries.get(path)  # a list of names, unless the entry has options
         if isinstance(environments, list) and len(environments) > 1:
             entries[path] = [name for name in environments if name != UNNAMED_ENVIRONMENT]
     return entries
