@@ -10,7 +10,7 @@ module compares the real values, and adds a note to the new mask:
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from foretell.secrets.masking import MASK, MASKED_VALUE, Secrets
 from foretell.text.diff.align import align
@@ -20,10 +20,12 @@ from foretell.text.exact_json import dumps, is_same_value, parse_json_container
 _CHANGED_VALUE: Final = "(sensitive value, changed)"
 _CHANGED_PART: Final = " (sensitive part changed)"
 
+T = TypeVar("T")
 
-class _Line(NamedTuple):
-    real: str
-    masked: str
+
+class _Value(NamedTuple, Generic[T]):
+    real: T
+    masked: T
 
 
 def annotate_changes(secrets: Secrets, old: Any, new: Any, masked_old: Any, masked_new: Any) -> Any:
@@ -31,22 +33,25 @@ def annotate_changes(secrets: Secrets, old: Any, new: Any, masked_old: Any, mask
 
     `masked_old` and `masked_new` must be the results of masking these values with `secrets`.
     """
-    has_no_secrets = masked_new is new  # masking returns the same object in that case
-    if has_no_secrets or old is None or is_same_value(old, new):
-        return masked_new
-    if masked_new == MASKED_VALUE:
-        return _describe_change(old, new) if masked_old == MASKED_VALUE else masked_new
+    return _annotate(secrets, _Value(old, masked_old), _Value(new, masked_new))
 
-    versions = (old, new, masked_old, masked_new)
-    match versions:
+
+def _annotate(secrets: Secrets, old: _Value[Any], new: _Value[Any]) -> Any:
+    has_no_secrets = new.masked is new.real  # masking returns the same object in that case
+    if has_no_secrets or old.real is None or is_same_value(old.real, new.real):
+        return new.masked
+    if new.masked == MASKED_VALUE:
+        return _describe_change(old.real, new.real) if old.masked == MASKED_VALUE else new.masked
+
+    match (*old, *new):
         case dict(), dict(), dict(), dict():
-            return _annotate_dict(secrets, *versions)
+            return _annotate_dict(secrets, old, new)
         case list(), list(), list(), list():
-            return _annotate_list(secrets, *versions)
+            return _annotate_list(secrets, old, new)
         case str(), str(), str(), str():
-            return _annotate_string(secrets, *versions)
+            return _annotate_string(secrets, old, new)
         case _:
-            return masked_new
+            return new.masked
 
 
 def _describe_change(old: Any, new: Any) -> str:
@@ -64,43 +69,31 @@ def _describe_change(old: Any, new: Any) -> str:
 
 
 def _annotate_dict(
-    secrets: Secrets,
-    old: dict[str, Any],
-    new: dict[str, Any],
-    masked_old: dict[str, Any],
-    masked_new: dict[str, Any],
+    secrets: Secrets, old: _Value[dict[str, Any]], new: _Value[dict[str, Any]]
 ) -> dict[str, Any]:
     # Keys may be masked too, so a field and its masked form are matched by position.
-    masked_old_by_real_key = dict(zip(old, masked_old.values(), strict=True))
-    annotated = {}
-    for key, masked_key in zip(new, masked_new, strict=True):
-        annotated[masked_key] = annotate_changes(
-            secrets,
-            old=old.get(key),
-            new=new[key],
-            masked_old=masked_old_by_real_key.get(key),
-            masked_new=masked_new[masked_key],
-        )
+    masked_old_by_real_key = dict(zip(old.real, old.masked.values(), strict=True))
+    annotated = dict(new.masked)
+    for key, masked_key in zip(new.real, new.masked, strict=True):
+        has_secrets = new.masked[masked_key] is not new.real[key]
+        if has_secrets and key in old.real:
+            old_field = _Value(old.real[key], masked_old_by_real_key[key])
+            new_field = _Value(new.real[key], new.masked[masked_key])
+            annotated[masked_key] = _annotate(secrets, old_field, new_field)
     return annotated
 
 
-def _annotate_list(
-    secrets: Secrets, old: list[Any], new: list[Any], masked_old: list[Any], masked_new: list[Any]
-) -> list[Any]:
-    if masked_old == masked_new:
+def _annotate_list(secrets: Secrets, old: _Value[list[Any]], new: _Value[list[Any]]) -> list[Any]:
+    old_items = list(map(_Value, old.real, old.masked))
+    new_items = list(map(_Value, new.real, new.masked))
+    if old.masked == new.masked:
         # Compare the items at the same index, so that swapping two secrets shows as a change.
-        items = zip(old, new, masked_old, masked_new, strict=False)
-        return [annotate_changes(secrets, *versions) for versions in items]
+        pairs = zip(old_items, new_items, strict=False)
+        return [_annotate(secrets, old_item, new_item) for old_item, new_item in pairs]
 
-    annotated = list(masked_new)
-    for old_index, new_index in _pair_items(old, new):
-        annotated[new_index] = annotate_changes(
-            secrets,
-            old=old[old_index],
-            new=new[new_index],
-            masked_old=masked_old[old_index],
-            masked_new=masked_new[new_index],
-        )
+    annotated = list(new.masked)
+    for old_index, new_index in _pair_items(old.real, new.real):
+        annotated[new_index] = _annotate(secrets, old_items[old_index], new_items[new_index])
     return annotated
 
 
@@ -120,28 +113,30 @@ def _pair_items(old: list[Any], new: list[Any]) -> Iterator[tuple[int, int]]:
     yield from zip(removed, added, strict=False)
 
 
-def _annotate_string(secrets: Secrets, old: str, new: str, masked_old: str, masked_new: str) -> str:
+def _annotate_string(secrets: Secrets, old: _Value[str], new: _Value[str]) -> str:
     """Annotate JSON by field, base64 inside its decoded text, and other text by line."""
-    versions = (old, new, masked_old, masked_new)
-    documents = [parse_json_container(text) for text in versions]
-    if None not in documents:
-        return dumps(annotate_changes(secrets, *documents))
+    old_json = _Value(parse_json_container(old.real), parse_json_container(old.masked))
+    new_json = _Value(parse_json_container(new.real), parse_json_container(new.masked))
+    if None not in (*old_json, *new_json):
+        return dumps(_annotate(secrets, old_json, new_json))
 
-    decoded = [version for version in map(decode_text, versions) if version is not None]
-    if len(decoded) == len(versions):
-        annotated = _annotate_string(secrets, *(version.text for version in decoded))
-        return decoded[-1].encode(annotated)  # in the encoding of `masked_new`
+    old_real, old_masked = map(decode_text, old)
+    new_real, new_masked = map(decode_text, new)
+    if old_real and old_masked and new_real and new_masked:
+        old_text = _Value(old_real.text, old_masked.text)
+        new_text = _Value(new_real.text, new_masked.text)
+        return new_masked.encode(_annotate_string(secrets, old_text, new_text))
 
-    new_lines = _mask_lines(secrets, new)
-    annotated = "\n".join(_annotate_lines(_mask_lines(secrets, old), new_lines))
-    if "\n".join(line.masked for line in new_lines) != masked_new:
+    new_lines = _mask_lines(secrets, new.real)
+    annotated = "\n".join(_annotate_lines(_mask_lines(secrets, old.real), new_lines))
+    if "\n".join(line.masked for line in new_lines) != new.masked:
         # Only the new value is JSON or base64, for example. Masking it by line would miss secrets.
-        hides_change = masked_new == masked_old or _CHANGED_PART in annotated
-        return masked_new + _CHANGED_PART if hides_change else masked_new
+        hides_change = new.masked == old.masked or _CHANGED_PART in annotated
+        return new.masked + _CHANGED_PART if hides_change else new.masked
     return annotated
 
 
-def _mask_lines(secrets: Secrets, text: str) -> list[_Line]:
+def _mask_lines(secrets: Secrets, text: str) -> list[_Value[str]]:
     """Split a text into lines and mask them. A newline inside a secret doesn't end a line."""
     lines = []
     line_start = position = 0
@@ -150,7 +145,7 @@ def _mask_lines(secrets: Secrets, text: str) -> list[_Line]:
 
     for secret_start, secret_end in [*secrets.find_spans(text), end_of_text]:
         while (newline := text.find("\n", position, secret_start)) >= 0:
-            lines.append(_Line(text[line_start:newline], masked_line + text[position:newline]))
+            lines.append(_Value(text[line_start:newline], masked_line + text[position:newline]))
             line_start = position = newline + 1
             masked_line = ""
 
@@ -159,10 +154,10 @@ def _mask_lines(secrets: Secrets, text: str) -> list[_Line]:
             masked_line += MASK
         position = secret_end
 
-    return [*lines, _Line(text[line_start:], masked_line)]
+    return [*lines, _Value(text[line_start:], masked_line)]
 
 
-def _annotate_lines(old: Sequence[_Line], new: Sequence[_Line]) -> Iterator[str]:
+def _annotate_lines(old: Sequence[_Value[str]], new: Sequence[_Value[str]]) -> Iterator[str]:
     """Yield the masked new lines, with a note on each line in which only a secret changed."""
     if [line.masked for line in old] == [line.masked for line in new]:
         # Compare the lines at the same index, so that swapping two secrets shows as a change.

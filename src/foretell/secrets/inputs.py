@@ -101,7 +101,9 @@ def _find_random_parts(value: str) -> list[str]:
     return [value] if tokens else []
 
 
-def _list_settings(value: Any, key: str = "", kind: str = "", depth: int = 0) -> Iterator[_Setting]:
+def _list_settings(
+    value: Any, key: str = "", kind: str = "", depth: int = 0, *, is_for_secret: bool = False
+) -> Iterator[_Setting]:
     """Yield each string and integer, including those in embedded YAML such as an inline patch.
 
     Args:
@@ -110,20 +112,19 @@ def _list_settings(value: Any, key: str = "", kind: str = "", depth: int = 0) ->
     """
     if isinstance(value, list):
         for element in value:
-            yield from _list_settings(element, key, kind, depth)
+            yield from _list_settings(element, key, kind, depth, is_for_secret=is_for_secret)
     elif isinstance(value, dict):
         kind = str(get_field(value, "target", "kind") or value.get("kind") or kind)
         for field, child in value.items():
             # Treat `{name: SALT, value: abc}` like `SALT: abc`.
             child_key = value.get("name", field) if field == "value" else field
-            is_for_secret = _writes_to_secret(value, field, kind)
-            for setting in _list_settings(child, str(child_key), kind, depth):
-                yield setting._replace(is_for_secret=True) if is_for_secret else setting
+            is_secret = is_for_secret or _writes_to_secret(value, field, kind)
+            yield from _list_settings(child, str(child_key), kind, depth, is_for_secret=is_secret)
     elif type(value) in (str, int):
         text = str(value)
         embedded = _parse_embedded(text) if depth < _MAX_EMBEDDING_DEPTH else []
-        yield _Setting(key, text.strip(), is_for_secret=False)
-        yield from _list_settings(embedded, key, kind, depth + 1)
+        yield _Setting(key, text.strip(), is_for_secret)
+        yield from _list_settings(embedded, key, kind, depth + 1, is_for_secret=is_for_secret)
 
 
 def _writes_to_secret(parent: dict[str, Any], key: str, kind: str) -> bool:

@@ -31,6 +31,9 @@ class _Spellings(NamedTuple):
     whole_word: str = ""
     last_word: str = ""
 
+    def list_words(self) -> list[str]:
+        return f"{self.anywhere} {self.whole_word} {self.last_word}".split()
+
 
 _SECRET_NAMES: Final = {
     "password": _Spellings(
@@ -123,21 +126,22 @@ _DOMAIN_PREFIX: Final = re.compile(r"(?<![\w.-])(?:[\w-]+\.)+[a-z]{2,}[/:]|secre
 
 def _list_name_patterns() -> Iterator[str]:
     for spellings in _SECRET_NAMES.values():
-        anywhere, whole_word, last_word = (words.replace("_", "_?").split() for words in spellings)
-        yield from anywhere
-        yield from (f"_{word}_" for word in whole_word)
-        yield from (f"_{word}_$" for word in last_word)
+        for word in spellings.anywhere.split():
+            yield word.replace("_", "_?")
+        for word in spellings.whole_word.split():
+            yield "_" + word.replace("_", "_?") + "_"
+        for word in spellings.last_word.split():
+            yield "_" + word.replace("_", "_?") + "_$"
 
 
 # `_dbpassword_` or `_db_pass_`, but not `_bypass_`.
 _SECRET_NAME: Final = re.compile("|".join(_list_name_patterns()))
 # `_stripe_key_` or `_stripe_key_2_`, but not `_key_buffer_`.
 _SECRET_VARIABLE: Final = re.compile(rf"_(?:{'|'.join(_SECRET_VARIABLE_SUFFIXES)})_(?:\d+_)?\Z")
+_ALL_WORDS: Final = [word for group in _SECRET_NAMES.values() for word in group.list_words()]
 # A prefilter for raw text that ignores word boundaries: `API-Key` or `bypass`, but not `replicas`.
 _ANY_SPELLING: Final = PatternSet(
-    "(?i)" + word.replace("_", "[^a-z]*")
-    for spellings in (*_SECRET_NAMES.values(), _SECRET_VARIABLE_SUFFIXES)
-    for word in " ".join(spellings).split()
+    "(?i)" + word.replace("_", "[^a-z]*") for word in (*_ALL_WORDS, *_SECRET_VARIABLE_SUFFIXES)
 )
 
 
@@ -166,11 +170,14 @@ class SecretNames:
     def get_override(self, name: str) -> bool | None:
         """Return False if the name matches a `show` glob, or else True if it matches a `mask` glob.
 
-        Returns None if it matches neither, or is too long to be a name.
+        Returns None if it matches neither, or is prose instead of a name.
         """
-        for globs, is_secret in ((self.show, False), (self.mask, True)):
-            if globs and any(fnmatchcase(name.lower(), glob.lower()) for glob in globs):
-                return None if _is_too_long_for_name(name) else is_secret
+        if not (self.show or self.mask) or _looks_like_prose(name):
+            return None
+        if any(fnmatchcase(name.lower(), glob.lower()) for glob in self.show):
+            return False
+        if any(fnmatchcase(name.lower(), glob.lower()) for glob in self.mask):
+            return True
         return None
 
     def may_occur_in(self, text: str) -> bool:
@@ -184,7 +191,7 @@ DEFAULT_NAMES: Final = SecretNames()
 @lru_cache(maxsize=16_384)
 def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
     """Return whether a name contains a word such as `password`. True for `password_length` too."""
-    if _is_too_long_for_name(name):
+    if _looks_like_prose(name):
         return False
     words = normalize_name(name)
     if _SECRET_NAME.search(_UNRELATED_WORD.sub("x", words)):
@@ -197,7 +204,7 @@ def has_secret_word(name: str, *, is_variable: bool = False) -> bool:
 @lru_cache(maxsize=16_384)
 def is_non_secret_key(name: str) -> bool:
     """Return whether a key indicates a non-secret value, as `host` and `token_ttl` do."""
-    if _is_too_long_for_name(name):
+    if _looks_like_prose(name):
         return False
     words = normalize_name(name)
     if words.endswith(("_secret_id_", "_access_key_id_")):  # credentials in Vault and AWS
@@ -214,7 +221,7 @@ def normalize_name(name: str) -> str:
     return _SEPARATORS.sub("_", f"_{words}_").lower()
 
 
-def _is_too_long_for_name(name: str) -> bool:
+def _looks_like_prose(name: str) -> bool:
     return len(name) > _MAX_NAME_LENGTH or name.count(" ") > 2
 
 

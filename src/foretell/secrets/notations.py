@@ -24,6 +24,8 @@ _SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"
 _POWERSHELL_STRING: Final = rf"(?:{_RAW_STRING}){{1,9}}"  # a doubled quote is an escape
 _POWERSHELL_SWITCH: Final = r"-(?:asplaintext|force)\b(?::\$true)?"
 _OTHER_ARGUMENTS: Final = r"[^\n|;]{0,300}?"
+_NEXT_KEY: Final = r"[\w.-]{1,99}="
+_NEXT_KEY_WITH_SPACES: Final = r"[\w .-]{1,99}="  # `User Id=`
 _NAME: Final = r"(?P<name>[A-Za-z_][\w.-]*+)"
 
 # `password=` or `--token=`, but not the comparison `password==`.
@@ -32,7 +34,7 @@ _ASSIGNED_NAME = re.compile(rf"(?<![\w.-])-{{0,2}}{_NAME}[\"']?=(?!=)")
 _ASSIGNED_VALUE = re.compile(
     rf"{_QUOTED}"
     r"|\$\([^)\n]{0,1000}+\)"  # $(command)
-    r"|(?>[^\s;,&\"']|,(?=\w)(?![\w.-]{1,99}=))++"  # unquoted, up to the next setting
+    rf"|(?>[^\s;,&\"']|,(?=\w)(?!{_NEXT_KEY}))++"  # unquoted, up to the next setting
 )
 
 # Notations besides `name=value`. The group `value` is masked if the group `name` is a secret name.
@@ -48,7 +50,7 @@ _NAME_AND_VALUE: Final = {
         r"(?:export[ \t]+)?[\"']?(?:\$(?:env:)?)?"  # `export `, `$` or `$env:`
         r"(?P<name>[A-Za-z_][\w./-]*+)[\"']?"
         r"[ \t]*(?:=(?!=)|:(?=[ \t]))[ \t]*"  # `=` or `: `
-        r"(?P<value>[^\s;][^\n;]*+(?>;(?![\w .-]{1,99}=)[^\n;]*+)*+)",  # stops at `;Next=`
+        rf"(?P<value>[^\s;][^\n;]*+(?>;(?!{_NEXT_KEY_WITH_SPACES})[^\n;]*+)*+)",
         re.MULTILINE,
     ),
     # `{password: abc}` or `, "password": "abc"`, but not `{password}`.
@@ -95,66 +97,73 @@ class _Command(NamedTuple):
     pattern: re.Pattern[str]
 
 
-def _command(hint: str, pattern: str) -> _Command:
+def _command(*, hint: str, pattern: str) -> _Command:
     return _Command(hint, re.compile(pattern))
 
 
 _COMMANDS: Final = {
     # `curl -u admin:abc`, but not `curl -u $USER:$PASS`.
     "curl": _command(
-        "curl",
-        rf"\bcurl\b{_OTHER_ARGUMENTS}\s(?:-u|--(?:proxy-)?user)[ =]?"
+        hint="curl",
+        pattern=rf"\bcurl\b{_OTHER_ARGUMENTS}\s(?:-u|--(?:proxy-)?user)[ =]?"
         r"""["']?[^\s:"'$]+:([^\s"']+)""",
     ),
     # `mysql -pabc`, but not `mysql -p db`, which prompts for the password.
     "attached -p": _command(
-        " -p", rf"\b(?:mysql\w*|mariadb\w*|sshpass)\b{_OTHER_ARGUMENTS}\s-p({_SHELL_WORD})"
+        hint=" -p",
+        pattern=rf"\b(?:mysql\w*|mariadb\w*|sshpass)\b{_OTHER_ARGUMENTS}\s-p({_SHELL_WORD})",
     ),
     # `docker login -p abc`, but not `docker run -p 8080:80`.
     "separate -p": _command(
-        " -p", rf"\b(?:sshpass|login|useradd|usermod)\b{_OTHER_ARGUMENTS}\s-p[ \t]+({_SHELL_WORD})"
+        hint=" -p",
+        pattern=rf"\b(?:sshpass|login|useradd|usermod)\b{_OTHER_ARGUMENTS}"
+        rf"\s-p[ \t]+({_SHELL_WORD})",
     ),
     # `vault login abc`, but not `vault login -method=oidc`.
-    "Vault": _command("vault login", rf"\bvault login[ \t]+(?!-)({_SHELL_WORD})"),
+    "Vault": _command(hint="vault login", pattern=rf"\bvault login[ \t]+(?!-)({_SHELL_WORD})"),
     # `requirepass abc`, but not `requirepass` at the end of a line.
-    "redis.conf": _command("requirepass", rf"\brequirepass[ \t]+({_SHELL_WORD})"),
+    "redis.conf": _command(hint="requirepass", pattern=rf"\brequirepass[ \t]+({_SHELL_WORD})"),
     # `app:abc@tcp(db)`, but not `app@tcp(db)`.
-    "Go MySQL DSN": _command("@tcp(", r"\w:([^\s:]{1,256})@tcp\("),
+    "Go MySQL DSN": _command(hint="@tcp(", pattern=r"\w:([^\s:]{1,256})@tcp\("),
     # `jdbc:oracle:thin:app/abc@db`, but not `jdbc:oracle:thin:@db`.
-    "Oracle JDBC": _command("jdbc:oracle", r"\bjdbc:oracle:\w{1,9}:\w{1,128}/([^\s:]{1,256})@"),
+    "Oracle JDBC": _command(
+        hint="jdbc:oracle", pattern=r"\bjdbc:oracle:\w{1,9}:\w{1,128}/([^\s:]{1,256})@"
+    ),
     # `redis-cli -a abc`, but not `redis-cli ping; ls -a dir`.
     "redis-cli": _command(
-        "redis-cli", rf"\bredis-cli\b{_OTHER_ARGUMENTS}\s-a[ \t]+({_SHELL_WORD})"
+        hint="redis-cli", pattern=rf"\bredis-cli\b{_OTHER_ARGUMENTS}\s-a[ \t]+({_SHELL_WORD})"
     ),
     # `echo abc | docker login --password-stdin`, but not `echo abc | wc`.
     "stdin": _command(
-        "echo",
-        rf"\becho[ \t]+(?:-n[ \t]+)?({_SHELL_WORD})[ \t]*"
+        hint="echo",
+        pattern=rf"\becho[ \t]+(?:-n[ \t]+)?({_SHELL_WORD})[ \t]*"
         rf"\|{_OTHER_ARGUMENTS}(?:-stdin|passwd\b|sudo -S)",
     ),
     # `ConvertTo-SecureString abc`, but not `ConvertFrom-SecureString abc`.
     "PowerShell": _command(
-        "securestring",
-        rf"(?i)convertto-securestring(?:[ \t]+{_POWERSHELL_SWITCH}){{0,2}}"
+        hint="securestring",
+        pattern=rf"(?i)convertto-securestring(?:[ \t]+{_POWERSHELL_SWITCH}){{0,2}}"
         rf"[ \t]+(?:-string[: \t]+)?(?!{_POWERSHELL_SWITCH}|[#)])"
         rf"({_POWERSHELL_STRING}|{_SHELL_WORD})",
     ),
     # `'abc' | ConvertTo-SecureString`, but not `Get-Content 'file' | ConvertTo-SecureString`.
     "PowerShell pipe": _command(
-        "securestring",
-        rf"(?i)(?<!get-content )(?<!-path )({_POWERSHELL_STRING})"
+        hint="securestring",
+        pattern=rf"(?i)(?<!get-content )(?<!-path )({_POWERSHELL_STRING})"
         r"[ \t]*\|[ \t]*convertto-securestring",
     ),
     # `IDENTIFIED BY 'abc'`, but not `identified by name`.
     "MySQL user": _command(
-        "identified", r"(?i:\bidentified(?: with \S+)? by)[ \t]+('[^'\n]*'|\"[^\"\n]*\")"
+        hint="identified",
+        pattern=r"(?i:\bidentified(?: with \S+)? by)[ \t]+('[^'\n]*'|\"[^\"\n]*\")",
     ),
     # `CREATE USER app PASSWORD 'abc'`, but not `the password 'abc' is short`.
     "PostgreSQL user": _command(
-        "password '", r"(?i:\b(?:user|role|login)\b[^;]{0,200}?\bpassword)[ \t]+('[^'\n]*')"
+        hint="password '",
+        pattern=r"(?i:\b(?:user|role|login)\b[^;]{0,200}?\bpassword)[ \t]+('[^'\n]*')",
     ),
     # `machine host login me password abc`, but not `machine password reset`.
-    ".netrc": _command("machine", r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
+    ".netrc": _command(hint="machine", pattern=r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
 }
 # All hints in one pass: `CURL`, but not `wget`.
 _COMMAND_HINTS: Final = PatternSet(
