@@ -7,8 +7,10 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
   in Helm values          `tracing`, or `inputs` if the render failed
-Finding their copies      `collector` fills a `secret_set`, `documents` parses, `search` searches
-Keeping values readable   `readable`, `identifiers`, `references`, `privileges`, `randomness`
+Finding their copies      `collector` fills a `secret_set`, `documents` parses,
+                          `locator` and `search` search
+Keeping values readable   `readable`, `common_values`, `identifiers`, `references`, `privileges`,
+                          `randomness`
 Marking changed secrets   `change_notes`
 
 Every regular expression needs examples in tests/unit/secrets/test_pattern_examples.py. It must also

@@ -6,26 +6,32 @@ ConfigMap. Only copies depend on this module: `masking.py` masks the secret fiel
 `Walker` classifies each value and calls a `visit_*` method. A secret value is decoded and parsed,
 and its fields are walked in turn, so that only the credentials in it are collected:
 
->>> collector = Collector(SecretNames(), configured_secrets=[])
+>>> collection = SecretCollection(SecretNames(), configured_secrets=[])
 >>> url = "postgres://app:plum7-harbor@db.example.com/shop"
->>> _ = collector.walk({"kind": "Secret", "stringData": {"url": url, "username": "shop-admin"}})
->>> collector.list_secrets()
+>>> secret = {"kind": "Secret", "stringData": {"url": url, "username": "shop-admin"}}
+>>> _ = Collector(collection).walk(secret)
+>>> collection.resolve_secrets()
 frozenset({'plum7-harbor'})
 """
 
 import re
-from collections.abc import Iterable
-from copy import copy
+from collections.abc import Hashable, Iterable
 from functools import cache, partial
 from typing import Any, Final
 
-from foretell.secrets import readable
+from foretell.secrets.common_values import (
+    MIN_SECRET_LENGTH,
+    is_ambiguous_reference,
+    is_common_value,
+)
 from foretell.secrets.documents import is_config_file, parse_fields
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.randomness import find_random_words, find_tokens
+from foretell.secrets.readable import field_holds_name, is_account_or_host_field
 from foretell.secrets.scanner import scan_string
+from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
 from foretell.secrets.sensitivity import SpecialFlag
 from foretell.secrets.tracing import RenderInputs
@@ -43,86 +49,93 @@ _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(?P<password>\S+)")
 _SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
 
 
-class Collector(Walker):
-    """Accumulates the secrets of each document that is passed to `walk`. It replaces no value.
+class SecretCollection:
+    """The state that the collectors of all documents share.
 
     Attributes:
         scan: Returns the offsets of secrets inside a string. The masking pass shares its cache.
         object_names: Names that aren't collected from later documents.
         inputs: The Helm values and Flux variables that the documents were rendered from.
+        untraced_values: Sensitive values that haven't been searched for `inputs` yet.
     """
 
     def __init__(self, names: SecretNames, configured_secrets: Iterable[str]) -> None:
-        super().__init__(names)
-        self.scan = cache(partial(scan_string, names))
+        self.names = names
+        self.field_finder = SecretFieldFinder(names)
+        self.scan = cache(partial(scan_string, names=names))
         self.object_names = ObjectNames()
         self.inputs = RenderInputs()
+        self.untraced_values: set[str] = set()
+        self.seen_strings: set[str] = set()
+        self.seen_secrets: set[Hashable] = set()
 
-        self._secrets = SecretSet(self.object_names)
+        self.secrets = SecretSet(self.object_names)
         for secret in map(str.strip, configured_secrets):
-            is_common = readable.is_common_value(secret, name_looks_secret=True)
-            if not is_common or readable.is_ambiguous_reference(secret):
-                self._secrets.values.add(secret)
+            if not is_common_value(secret, is_password=True) or is_ambiguous_reference(secret):
+                self.secrets.add_unfiltered(secret)
 
-        self._untraced_values: set[str] = set()  # sensitive, and not yet searched for `inputs`
-        self._seen_strings: set[str] = set()
-        self._seen_values: set[tuple[str, str, bool]] = set()  # arguments of `_collect_text`
+    def resolve_secrets(self) -> frozenset[str]:
+        """Add the inputs that ended up in a sensitive value, and return all secrets so far."""
+        for credential in self.inputs.find_credentials(self.untraced_values):
+            self.secrets.add_fragment(credential)
+        self.untraced_values.clear()
+        return self.secrets.freeze()
 
-        # These differ only in a collector from `_for_embedded_document`.
-        self._depth = 0
-        self._is_in_config_file = False
 
-    def list_secrets(self) -> frozenset[str]:
-        """Return the secrets so far, including the Helm values that ended up in a Secret."""
-        for credential in self.inputs.find_credentials(self._untraced_values):
-            if not self._secrets.is_identifier(credential):
-                self._secrets.add(credential)
-        self._untraced_values.clear()
-        return frozenset(self._secrets.values)
+class Collector(Walker):
+    """Adds the secrets of each document that it walks to a collection. It replaces no value.
+
+    Args:
+        depth: The number of secret strings that the document is embedded in.
+        is_config: The document is a config file inside a secret, such as `alertmanager.yaml`.
+    """
+
+    def __init__(
+        self, collection: SecretCollection, *, depth: int = 0, is_config: bool = False
+    ) -> None:
+        super().__init__(collection.field_finder)
+        self._collection = collection
+        self._secrets = collection.secrets
+        self._depth = depth
+        self._is_config = is_config
 
     def visit_sensitive(self, value: Any, key: str) -> Any:
         """Collect an entry of a Kubernetes Secret, or a value that Terraform marks as sensitive."""
         self.walk(value)  # first as an ordinary value, which finds a password in a URL, for example
 
-        if value is None:
-            if find_random_words(key):
-                self._secrets.add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
-        elif isinstance(value, dict | list):
-            for child_key, child in list_descendants(value, key):
-                if child_key != key and self._may_be_token(child_key):
-                    self._secrets.add(child_key)
-                text = self._unwrap_base64(child)
-                if not self._is_name_field(child_key, text):
-                    self._collect_sensitive_text(text, child_key)
-        else:
-            self._untraced_values.add(str(value))
-            text = self._unwrap_base64(value)
-            is_user_name = key.lower().endswith(_USER_KEYS) and self._is_name_field(key, text)
+        if isinstance(value, dict | list):
+            self._collect_sensitive_tree(value, key)
+        elif value is not None:
+            self._collection.untraced_values.add(str(value))
+            text = self._decode_and_collect_base64(value)
+            is_user_name = key.lower().endswith(_USER_KEYS) and self._holds_only_a_name(key, text)
             if not is_user_name:
                 self._collect_sensitive_text(text, key)
+        elif find_random_words(key):
+            self._secrets.add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
         return value
 
     def visit_field_of_secret(self, value: Any, key: str) -> Any:
         """Collect a field of a parsed secret, unless it's just a user, an account or a host."""
         self.walk(value)
-        text = self._unwrap_base64(value)
+        text = self._decode_and_collect_base64(value)
         if self.names.is_secret(key):
             self._collect_sensitive_text(text, key)
-        elif not (self._is_name_field(key, text) or readable.is_account_or_host_field(key, text)):
+        elif not (self._holds_only_a_name(key, text) or is_account_or_host_field(key, text)):
             self._collect_text(text, key, is_under_secret_name=False)
         return value
 
     def visit_secret_by_name(self, value: Any, key: str) -> Any:
         """Collect a value such as the `abc` in `password: abc` or `passwords: {db: abc}`."""
         self.walk(value)
-        self._collect_text(self._unwrap_base64(value), key, is_under_secret_name=True)
+        self._collect_text(self._decode_and_collect_base64(value), key, is_under_secret_name=True)
         return value
 
     def visit_string(self, text: str, key: str = "") -> str:
         """Collect the secrets inside an ordinary string, such as a script, JSON or base64."""
-        if len(text) < readable.MIN_SECRET_LENGTH or text in self._seen_strings:
+        if len(text) < MIN_SECRET_LENGTH or text in self._collection.seen_strings:
             return text
-        self._seen_strings.add(text)
+        self._collection.seen_strings.add(text)
 
         if (document := parse_json_container(text)) is not None:
             self.walk(document)
@@ -134,7 +147,7 @@ class Collector(Walker):
         else:
             for _, decoded in find_base64_blocks(text, gunzip=False):
                 self.visit_string(decoded or "")
-            for start, end in self.scan(text):
+            for start, end in self._collection.scan(text):
                 excerpt = text[start:end].strip("\"'")
                 follows_url_scheme = text.endswith("://", 0, start)
                 if not (follows_url_scheme and _is_plain_user_name(excerpt)):
@@ -143,16 +156,26 @@ class Collector(Walker):
 
     def is_public_setting(self, value: Any, key: str) -> bool:
         """Exempt a setting from git, such as `receiver: billing`, in a Secret's config file."""
-        if not self._is_in_config_file:
+        if not self._is_config:
             return False
-        return self.inputs.is_public_setting(str(value), key, self.names)
+        return self._collection.inputs.is_public_setting(str(value), key, self.names)
+
+    def _collect_sensitive_tree(self, tree: dict[str, Any] | list[Any], tree_key: str) -> None:
+        for key, value in list_descendants(tree, tree_key):
+            # A key may itself be secret, as in the map `{TOKEN: "admin"}`.
+            if key != tree_key and (not key.isidentifier() or find_random_words(key)):
+                self._secrets.add_fragment(key)
+
+            text = self._decode_and_collect_base64(value)
+            if not self._holds_only_a_name(key, text):
+                self._collect_sensitive_text(text, key)
 
     def _collect_sensitive_text(self, text: str, key: str) -> None:
         """Like `_collect_text`, but also keep two kinds of text that are otherwise exempt."""
         subdomain = _SUBDOMAIN.match(text)
         is_webhook = subdomain and find_tokens(subdomain[1])  # `https://TOKEN.hooks.test`
-        if is_webhook or readable.is_ambiguous_reference(text):  # `$ecret` may be no variable
-            self._secrets.values.add(text)
+        if is_webhook or is_ambiguous_reference(text):  # `$ecret` may be no variable
+            self._secrets.add_unfiltered(text)
         self._collect_text(text, key, is_under_secret_name=self.names.is_secret(key))
 
     def _collect_text(self, text: str, key: str, *, is_under_secret_name: bool) -> None:
@@ -161,37 +184,29 @@ class Collector(Walker):
         Args:
             is_under_secret_name: `key`, or the key of a parent, is a name such as `password`.
         """
-        if (text, key, is_under_secret_name) in self._seen_values:
+        if (text, key, is_under_secret_name) in self._collection.seen_secrets:
             return
-        self._seen_values.add((text, key, is_under_secret_name))
+        self._collection.seen_secrets.add((text, key, is_under_secret_name))
 
         # A plain word is a secret in `password: infrastructure` and in `{name: PASSWORD, value:
         # infrastructure}`, but not in `password: {team: infrastructure}`.
         is_password = is_under_secret_name and (key == "value" or self.names.is_secret(key))
-        if readable.is_common_value(text, name_looks_secret=is_password):
+        if is_common_value(text, is_password=is_password):
             return
 
         fields = parse_fields(text) if self._depth < _MAX_NESTED_DOCUMENTS else None
         if fields is None:
             if is_under_secret_name or not self._secrets.is_identifier(text):
-                self._secrets.add_value(text, is_password=is_password)
+                self._secrets.add_with_parts(text, is_password=is_password)
             return
 
         is_config = is_config_file(text) and not is_under_secret_name
-        self._for_embedded_document(is_config=is_config).walk(
-            fields, SpecialFlag.INSIDE_SECRET, key
-        )
+        nested = Collector(self._collection, depth=self._depth + 1, is_config=is_config)
+        nested.walk(fields, SpecialFlag.INSIDE_SECRET, key)
         if is_under_secret_name or not is_url_or_multiline(text):
             self._secrets.add(text)  # a password such as `a=b;c=d9Xq1` may parse by chance
 
-    def _for_embedded_document(self, *, is_config: bool) -> "Collector":
-        """Return a collector for a document inside a secret. It adds to the same secrets."""
-        collector = copy(self)
-        collector._depth = self._depth + 1
-        collector._is_in_config_file = is_config
-        return collector
-
-    def _unwrap_base64(self, value: Any) -> str:
+    def _decode_and_collect_base64(self, value: Any) -> str:
         """Return a string or integer as text, decoded if it's base64. Return "" for other types.
 
         A decoded word such as `admin` is too common to mask everywhere, so this adds its base64
@@ -199,24 +214,18 @@ class Collector(Walker):
         """
         text = str(value) if type(value) in (str, int) else ""
         encoded = decode_text(text)
-        if encoded is None or self.object_names.has_readable_name(text):
+        if encoded is None or self._collection.object_names.has_readable_name(text):
             return text.strip()
-        if readable.is_common_value(encoded.text.strip()):
+        if is_common_value(encoded.text.strip()):
             self._secrets.add(text)
         return encoded.text.strip()
 
-    def _may_be_token(self, key: str) -> bool:
-        """Return whether a key may itself be secret, as in the map `{TOKEN: "admin"}`."""
-        is_field_name = key.isidentifier() and not find_random_words(key)
-        return not is_field_name and not self._secrets.is_identifier(key)
-
-    def _is_name_field(self, key: str, text: str) -> bool:
-        """Return whether a field of a secret contains just a name, such as a user name."""
+    def _holds_only_a_name(self, key: str, text: str) -> bool:
         if self.names.is_secret(key) or not is_non_secret_key(key):
             return False
-        return text in self.object_names or readable.is_name_field(key, text)
+        return text in self._collection.object_names or field_holds_name(key, text)
 
 
 def _is_plain_user_name(userinfo: str) -> bool:
     """Return whether the part of a URL before the `@` has neither a password nor a token."""
-    return ":" not in userinfo and userinfo.islower() and readable.is_name_field("user", userinfo)
+    return ":" not in userinfo and userinfo.islower() and field_holds_name("user", userinfo)

@@ -19,13 +19,14 @@ document, like Terraform's `after_sensitive`: for example, `{"auth": True}`.
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from functools import cached_property
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
-from foretell.secrets.collector import Collector
+from foretell.secrets.collector import Collector, SecretCollection
+from foretell.secrets.common_values import MIN_SECRET_LENGTH
 from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_COMMENT
+from foretell.secrets.locator import SecretLocator
 from foretell.secrets.names import (
     DEFAULT_NAMES,
     SecretNames,
@@ -34,17 +35,16 @@ from foretell.secrets.names import (
 )
 from foretell.secrets.privileges import find_privileges
 from foretell.secrets.readable import (
-    MIN_SECRET_LENGTH,
-    is_field_name,
+    is_api_field_key,
     is_name_fragment,
     is_object_type_field,
     may_be_object_name,
 )
-from foretell.secrets.search import SecretIndex, Span, merge_spans
+from foretell.secrets.search import Span, merge_spans
 from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
-from foretell.text.encoded_text import decode_text, find_base64_blocks, gunzip_text
+from foretell.text.encoded_text import decode_text, gunzip_text
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.text.nested import get_at, replace_at
 
@@ -55,11 +55,6 @@ MASKED_VALUE: Final = "(sensitive value)"
 MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)?\)")
 """Matches `(sensitive value)` and variants such as `(sensitive value, changed)`, but not `***`."""
 
-# Helm prints numbers of this size or more with an exponent.
-_MIN_EXPONENT_NUMBER: Final = 1_000_000
-_MAX_FLOAT: Final = 1e308  # `float()` can overflow on a larger integer
-# `1234567` or `1.234567e+06`, but not `123456` or `0.1234567`.
-_LARGE_NUMBER: Final = re.compile(r"(?<![\d.])-?\d(?:(?:\.\d++)?e\+\d{1,3}+|\d{6,}+)", re.ASCII)
 # The `["eu"]` in the Terraform address `aws_vpc.main["eu"]`, but not `[0]`.
 _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
@@ -67,7 +62,15 @@ _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 class Secrets:
     """The secrets of one target, such as a cluster or a Terraform workspace.
 
-    Pass all of its documents to `collect` before masking any of them.
+    Pass all of its documents to `collect` before masking any of them. Every method masks the
+    collected secrets, but only some also mask by name (`password: abc`) or format (`ghp_…`):
+
+                        by name   by format   in base64/gzip blocks   leaves readable
+        mask_value      yes       yes         yes                     kinds, field and object names
+        mask_manifest   yes       yes         yes                     also images, RBAC, ...
+        mask_text       no        yes         no
+        mask_copies     no        no          yes
+        mask_title      no        no          no                      secrets that look like names
 
     Args:
         names: The rules for which keys, such as `password`, indicate a secret.
@@ -83,12 +86,13 @@ class Secrets:
     ) -> None:
         self._names = names
         self._patterns = [_compile_pattern(pattern) for pattern in patterns]
-        self._collector = Collector(names, values)
+        self._collection = SecretCollection(names, values)
+        self._collector = Collector(self._collection)
         self._masker: _Masker | None = None
 
     def add_object_names(self, names: Iterable[Any]) -> None:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
-        self._collector.object_names.update(name for name in names if isinstance(name, str))
+        self._collection.object_names.update(name for name in names if isinstance(name, str))
 
     def set_inputs(self, values: Any, outside_git: Collection[str] | None = None) -> None:
         """Register Helm values or Flux variables, to mask those that end up in a Secret.
@@ -96,7 +100,7 @@ class Secrets:
         Call it before `collect`. `outside_git` has the values that don't come from git, or is None
         if that is unknown.
         """
-        self._collector.inputs = RenderInputs(values, outside_git)
+        self._collection.inputs = RenderInputs(values, outside_git)
 
     def collect(self, value: Any, flags: SensitiveFlags = None) -> None:
         """Remember the secrets in a document."""
@@ -105,7 +109,7 @@ class Secrets:
 
     def list_values(self) -> frozenset[str]:
         """Return the values that are masked everywhere."""
-        return self._collector.list_secrets()
+        return self._collection.resolve_secrets()
 
     def mask_value(self, value: Any, flags: SensitiveFlags = None) -> Any:
         """Return a document with all secrets masked. It's the same object if it has none."""
@@ -139,21 +143,21 @@ class Secrets:
         Unlike in a document, text isn't masked just because it follows a key such as `token`. That
         would hide messages such as `token: expected a string`.
         """
-        spans = self._get_masker().find_known_secrets(text)
+        spans = self._get_masker().locator.find_known_secrets(text)
         return _mask_spans(text, [*spans, *find_credentials(text, self._names)])
 
     def mask_copies(self, value: Any) -> Any:
         """Replace known secrets in a text or document with `***`. Don't mask by name or format."""
         match value:
             case str():
-                return _mask_spans(value, self._get_masker().find_copies(value))
+                return _mask_spans(value, self._get_masker().locator.find_copies(value))
             case list():
                 return [self.mask_copies(item) for item in value]
             case dict():
                 keys = _number_duplicates([self.mask_copies(key) for key in value])
                 return dict(zip(keys, map(self.mask_copies, value.values()), strict=True))
             case _:
-                return MASK if str(value) in self._get_masker().secrets else value
+                return MASK if str(value) in self._get_masker().locator.secrets else value
 
     def mask_title(self, text: str) -> str:
         """Mask the secrets in an object's title or a warning, except those that look like names."""
@@ -161,24 +165,21 @@ class Secrets:
 
     def find_spans(self, text: str) -> list[Span]:
         """Return the spans of secrets in a string value, in order and without overlaps."""
-        return merge_spans(self._get_masker().find_spans(text))
+        return merge_spans(self._get_masker().locator.find_all(text))
 
     def _get_masker(self) -> "_Masker":
         if self._masker is None:
-            self._masker = _Masker(self._collector, self._patterns)
+            self._masker = _Masker(self._collection, self._patterns)
         return self._masker
 
 
 class _Masker(Walker):
     """Masks secret values, and copies of the collected secrets inside all other values."""
 
-    def __init__(self, collector: Collector, patterns: Sequence[re.Pattern[str]]) -> None:
-        super().__init__(collector.names)
-        self.secrets = collector.list_secrets()
-        self._object_names = collector.object_names
-        self._scan = collector.scan
-        self._patterns = patterns
-        self._index = SecretIndex(self.secrets)
+    def __init__(self, collection: SecretCollection, patterns: Sequence[re.Pattern[str]]) -> None:
+        super().__init__(collection.field_finder)
+        self.locator = SecretLocator(collection, patterns)
+        self._object_names = collection.object_names
         self._string_cache: dict[str, str] = {}
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
 
@@ -195,30 +196,16 @@ class _Masker(Walker):
             return text
 
         # Policy rules select objects by `kind` or `type`, so a mere copy stays readable there.
-        if is_object_type_field(key, text) and not self._has_recognizable_secret(text):
+        if is_object_type_field(key, text) and not self.locator.has_recognizable_secret(text):
             return text
         return masked
 
     def visit_number(self, number: Any) -> Any:
-        if self._is_secret_number(number):
+        if self.locator.is_secret_number(number):
             return MASKED_VALUE
-        if self._patterns and self._matches_pattern(format_json_literal(number)):
+        if self.locator.patterns and self.locator.matches_pattern(format_json_literal(number)):
             return MASKED_VALUE
         return number
-
-    def _is_secret_number(self, number: Any) -> bool:
-        """Return whether a secret is this number, also as Helm prints it: `1.234567e+06`."""
-        if type(number) is int and str(number) in self.secrets:
-            return True
-        is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < _MAX_FLOAT
-        return is_large and abs(float(number)) in self._secret_numbers
-
-    @cached_property
-    def _secret_numbers(self) -> set[float]:
-        """The large numbers in the secrets. Helm rounds each number of its values to a float."""
-        return {
-            abs(float(text)) for secret in self.secrets for text in _LARGE_NUMBER.findall(secret)
-        }
 
     def visit_address(self, address: str) -> str:
         """Mask a Terraform address.
@@ -228,13 +215,13 @@ class _Masker(Walker):
         secret, such as a GitHub token, it's masked like any other string.
         """
         masked = self._mask_string(address)
-        if masked is address or self._has_recognizable_secret(address):
+        if masked is address or self.locator.has_recognizable_secret(address):
             return masked
 
         masked_parts = []
         for part in _INSTANCE_KEY.split(address):
             if part.startswith('["'):
-                masked_parts.append(_mask_spans(part, self.find_spans(part)))
+                masked_parts.append(_mask_spans(part, self.locator.find_all(part)))
             else:
                 masked_parts.append(self.mask_title(part))
         return "".join(masked_parts)
@@ -246,62 +233,35 @@ class _Masker(Walker):
         return masked
 
     def visit_key_without_value(
-        self, fields: dict[str, Any], parent_key: str, name_looks_secret: bool
+        self, fields: dict[str, Any], parent_key: str, is_under_secret_name: bool
     ) -> Any:
         """Mask `{abc: null}` as a whole if it may be the password `{abc}` without quotes."""
         (key,) = fields
-        is_real_key = is_field_name(key) and (
+        is_real_key = is_api_field_key(key) and (
             key == "value" or has_secret_word(key) or is_non_secret_key(key)
         )
-        if f"{{{key}}}" in self.secrets or (name_looks_secret and not is_real_key):
+        if f"{{{key}}}" in self.locator.secrets or (is_under_secret_name and not is_real_key):
             return MASKED_VALUE
-        return super().visit_key_without_value(fields, parent_key, name_looks_secret)
+        return super().visit_key_without_value(fields, parent_key, is_under_secret_name)
 
     def mask_title(self, text: str) -> str:
         """Mask the known secrets, except for those that look like part of a name."""
-        spans = merge_spans(self.find_known_secrets(text))
+        spans = merge_spans(self.locator.find_known_secrets(text))
         return _mask_spans(
             text, [(start, end) for start, end in spans if not is_name_fragment(text[start:end])]
         )
-
-    def find_known_secrets(self, text: str) -> list[Span]:
-        """Return the spans of collected secrets and of matches of the configured patterns."""
-        spans = list(self._index.find_spans(text))
-        for pattern in self._patterns:
-            spans += (match.span() for match in pattern.finditer(text) if match[0])
-        return spans
-
-    def find_copies(self, text: str) -> list[Span]:
-        """Return the spans of known secrets, and of base64 or gzipped blocks that contain one.
-
-        A gzipped block that can't be read in full (`decoded is None`) counts as secret.
-        """
-        spans = self.find_known_secrets(text)
-        # Without the space, a text that is one single block wouldn't be searched.
-        for span, decoded in find_base64_blocks(f"{text} ", gunzip=True):
-            if decoded is None or self.find_known_secrets(decoded):
-                spans.append(span)
-        return spans
-
-    def find_spans(self, text: str) -> list[Span]:
-        """Like `find_copies`, but also find secrets by name or format, as in `password=abc`."""
-        spans = [*self._scan(text), *self.find_known_secrets(text)]
-        for span, decoded in find_base64_blocks(text, gunzip=True):
-            if decoded is None or self._scan(decoded) or self.find_known_secrets(decoded):
-                spans.append(span)
-        return spans
 
     def _mask_key(self, key: str) -> str:
         """Mask the secrets in an object's key, unless it looks like the field name of an API.
 
         A key that is entirely secret becomes `***`, because `(sensitive value)` stands for a value.
         """
-        masked = key if is_field_name(key) else self._mask_string(key)
+        masked = key if is_api_field_key(key) else self._mask_string(key)
         return MASK if masked == MASKED_VALUE else masked
 
     def _mask_string(self, text: str) -> str:
         """Mask the secrets in a string. If it has none, return the same object."""
-        if len(text) < MIN_SECRET_LENGTH and not self._patterns:
+        if len(text) < MIN_SECRET_LENGTH and not self.locator.patterns:
             return text
         if (masked := self._string_cache.get(text)) is None:
             masked = self._string_cache[text] = self._mask_uncached(text)
@@ -319,13 +279,13 @@ class _Masker(Walker):
                 return encoded.encode(masked) if _has_readable_parts(masked) else MASKED_VALUE
 
         decompressed = gunzip_text(text)  # "" if it isn't gzip, None if it can't be read in full
-        if decompressed is None or (decompressed and self.find_spans(decompressed)):
+        if decompressed is None or (decompressed and self.locator.find_all(decompressed)):
             return MASKED_VALUE
 
         return self._mask_plain_text(text)
 
     def _mask_plain_text(self, text: str) -> str:
-        spans = self.find_spans(text)
+        spans = self.locator.find_all(text)
         if not spans or self._is_readable_object_name(text):
             return text
 
@@ -343,15 +303,8 @@ class _Masker(Walker):
         """
         if not text.islower() or text not in self._object_names:
             return False
-        is_secret = text in self.secrets or self._has_recognizable_secret(text)
+        is_secret = text in self.locator.secrets or self.locator.has_recognizable_secret(text)
         return may_be_object_name(text) and not is_secret and self.mask_title(text) == text
-
-    def _has_recognizable_secret(self, text: str) -> bool:
-        """Return whether the text would be masked even if no secrets had been collected."""
-        return self._matches_pattern(text) or bool(self._scan(text))
-
-    def _matches_pattern(self, text: str) -> bool:
-        return any(pattern.search(text) for pattern in self._patterns)
 
 
 def mask_credentials(text: str) -> str:

@@ -7,17 +7,18 @@ searched with the patterns in `notations.py`.
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, cast
 
+from foretell.secrets.common_values import MIN_SECRET_LENGTH, is_common_value
 from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_LIMITS
 from foretell.secrets.names import SecretNames
 from foretell.secrets.notations import find_secrets_in_script, may_have_named_secret
-from foretell.secrets.readable import MIN_SECRET_LENGTH, is_common_value
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import Span
+from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
-from foretell.text.yaml import ParseError, parse_yaml
+from foretell.text.yaml import ParseError, PositionedScalar, parse_yaml
 
 # `kind: Secret` or `{"kind": "Secret"}`, but not `kind: SecretStore`.
 _SECRET_KIND = re.compile(
@@ -33,7 +34,7 @@ _ASSIGNMENT_IN_COMMENT = re.compile(
 )
 
 
-def scan_string(names: SecretNames, text: str) -> tuple[Span, ...]:
+def scan_string(text: str, names: SecretNames) -> tuple[Span, ...]:
     """Return the spans of `password=…` values and known credential formats. They may overlap."""
     return (*_find_secrets_by_name(text, names), *find_credentials(text, names))
 
@@ -75,12 +76,12 @@ def _parse_with_offsets(text: str) -> list[Any]:
 class _YamlScanner(Walker):
     """Records the spans of the secrets in YAML source.
 
-    The documents must come from `_parse_with_offsets`, in which each scalar value is a `str`
-    subclass with its `start` and `end` offsets in the source.
+    Each scalar value must be a `PositionedScalar`: a string with its offsets in the source. All
+    spans in this class are offsets in the source too.
     """
 
     def __init__(self, source: str, names: SecretNames) -> None:
-        super().__init__(names)
+        super().__init__(SecretFieldFinder(names))
         self._source = source
         self.spans: list[Span] = []
 
@@ -94,38 +95,44 @@ class _YamlScanner(Walker):
 
     visit_secret_by_name = visit_field_of_secret = visit_sensitive
 
-    def visit_string(self, text: Any, key: str) -> Any:
+    def visit_string(self, text: str, key: str) -> Any:
         """Scan a scalar recursively, because it may contain a script or more YAML."""
         if key in LAST_APPLIED_ANNOTATIONS:  # it may be the copy of a Secret
             return self.visit_sensitive(text, key)
 
-        source = self._source[text.start : text.end]
+        scalar = cast(PositionedScalar, text)
+        source = self._source[scalar.start : scalar.end]
         header = _BLOCK_HEADER.match(source)
         has_escapes = "\\" in source and source.endswith('"') and not header
-        if has_escapes:  # offsets in the parsed text differ from those in the source
-            spans = _find_secrets_by_name(str(text), self.names)
-            self._locate_in_source(text, spans, region=(text.start, text.end))
+        if has_escapes:
+            # `"user=me\npassword=abc"` has two lines only after parsing, which shifts its offsets.
+            secrets = _extract_secrets(text, _find_secrets_by_name(str(text), self.names))
+            self._record_occurrences(secrets, region=(scalar.start, scalar.end))
         else:
-            offset = text.start + (header.end() if header else 0)
-            spans = _find_secrets_by_name(self._source[offset : text.end], self.names)
-            self.spans += ((offset + start, offset + end) for start, end in spans)
+            body_start = scalar.start + (header.end() if header else 0)
+            body = self._source[body_start : scalar.end]
+            for start, end in _find_secrets_by_name(body, self.names):
+                self.spans.append((body_start + start, body_start + end))
         return text
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
         # `curl --token abc -H "Accept: x"` is valid YAML, with the token inside a key.
         for key in keys:
             if " " in key or "=" in key:
-                spans = find_secrets_in_script(key, self.names)
-                self._locate_in_source(key, spans, region=(0, len(self._source)))
+                secrets = _extract_secrets(key, find_secrets_in_script(key, self.names))
+                self._record_occurrences(secrets, region=(0, len(self._source)))
         return keys
 
-    def _locate_in_source(self, text: str, spans: Iterable[Span], region: Span) -> None:
-        """Record where the secrets of a parsed string are in the YAML source.
+    def _record_occurrences(self, secrets: Iterable[str], region: Span) -> None:
+        for secret in secrets:
+            matches = list(re.compile(re.escape(secret)).finditer(self._source, *region))
+            if matches:
+                self.spans += (match.span() for match in matches)
+            else:  # the source spells the secret with escapes, so mask the whole region
+                self.spans.append(region)
 
-        `spans` are offsets in the parsed `text`, so each secret is searched for again in `region`
-        of the source. If it isn't found there because it's escaped, the whole region is recorded.
-        """
-        for secret in {text[start:end] for start, end in spans}:
-            if not is_ref_or_setting(secret.strip("\"'")):
-                matches = re.compile(re.escape(secret)).finditer(self._source, *region)
-                self.spans += [match.span() for match in matches] or [region]
+
+def _extract_secrets(text: str, spans: Iterable[Span]) -> list[str]:
+    """Return the distinct texts at these spans, except references such as `${TOKEN}`."""
+    excerpts = {text[start:end] for start, end in spans}
+    return [excerpt for excerpt in excerpts if not is_ref_or_setting(excerpt.strip("\"'"))]

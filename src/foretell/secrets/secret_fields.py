@@ -11,7 +11,8 @@ Fields that only describe or refer to a secret, such as `tlsSecret: web-tls`, st
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
 from typing import Any, Final
 
 from foretell.secrets.names import SecretNames, has_secret_word, is_non_secret_key, normalize_name
@@ -51,25 +52,34 @@ _SECRET_REF_KEY: Final = re.compile(
 _PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
 
 
+class _Condition(Enum):
+    """When a field is secret. Its key alone selects the conditions, and one must hold."""
+
+    ALWAYS = auto()
+    UNLESS_DESCRIPTIVE = auto()  # `token: abc`, but not `token_ttl: 1h` or `tlsSecret: web-tls`
+    IF_TOKEN = auto()  # `primary_key: Zk7qP2vX9mW4tR8s`, but not `primary_key: id`
+    IF_SECRET_VARIABLE = auto()  # `value: abc` next to `name: TOKEN`
+
+
 class SecretFieldFinder:
     """Applies the rules for secret names to one object or list item at a time."""
 
     def __init__(self, names: SecretNames) -> None:
-        self._names = names
+        self.names = names
         # Many objects have the same keys, and usually none of them can be secret.
-        self._candidates_by_keys: dict[tuple[str, ...], list[str]] = {}
+        self._candidates_by_keys: dict[tuple[str, ...], list[tuple[str, _Condition]]] = {}
 
     def find_keys(self, fields: Mapping[str, Any], parent_key: str) -> set[str]:
         """Return the keys of the secret fields in an ordinary object."""
         keys = tuple(fields)
         candidates = self._candidates_by_keys.get(keys)
         if candidates is None:
-            candidates = list(filter(self._may_be_secret, keys))
+            candidates = self._list_candidates(keys, inherited=None)
             self._candidates_by_keys[keys] = candidates
 
         if not candidates or parent_key in _MAPS_WITH_USER_CHOSEN_KEYS:
             return set()
-        return {key for key in candidates if self._is_secret_field(key, fields)}
+        return {key for key, condition in candidates if self._holds(condition, key, fields)}
 
     def find_keys_below_secret_name(self, fields: Mapping[str, Any], parent_key: str) -> set[str]:
         """Return the keys of the secret fields in an object below a key such as `credentials`."""
@@ -77,42 +87,52 @@ class SecretFieldFinder:
         if is_json_schema:
             # A schema only describes a secret, but its default may be a real one.
             return {"default"} if _looks_like_token(fields.get("default")) else set()
-        return {key for key in fields if self._inherits_secrecy(key, fields, parent_key)}
+
+        # In `passwords: {user: …, database: …}`, the keys are accounts, and describe nothing.
+        lists_accounts = parent_key.lower().endswith("passwords")
+        inherited = _Condition.ALWAYS if lists_accounts else _Condition.UNLESS_DESCRIPTIVE
+        candidates = self._list_candidates(fields, inherited)
+        return {key for key, condition in candidates if self._holds(condition, key, fields)}
 
     def is_secret_argument(self, previous: Any, argument: Any) -> bool:
         """Return whether a list item is the value of an option such as `--token`."""
         if not isinstance(previous, str) or not isinstance(argument, str):
             return False
         option = _OPTION.fullmatch(previous)
-        return bool(option and not argument.startswith("-") and self._names.is_secret(option[1]))
+        return bool(option and not argument.startswith("-") and self.names.is_secret(option[1]))
 
-    def _may_be_secret(self, key: str) -> bool:
-        """Prefilter by key alone. This must accept every key that `_is_secret_field` can accept."""
-        return bool(
-            has_secret_word(key)
-            or self._names.get_override(key)
-            or _VALUE_KEY.fullmatch(key)
-            or _AMBIGUOUS_KEY.fullmatch(key)
-        )
+    def _list_candidates(
+        self, keys: Iterable[str], inherited: _Condition | None
+    ) -> list[tuple[str, _Condition]]:
+        """Return the keys that may be secret. `inherited` applies to keys with no secret word."""
+        candidates = []
+        for key in keys:
+            if _VALUE_KEY.fullmatch(key):
+                candidates.append((key, _Condition.IF_SECRET_VARIABLE))
 
-    def _is_secret_field(self, key: str, fields: Mapping[str, Any]) -> bool:
-        if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
-            return True
-        if (override := self._names.get_override(key)) is not None:
-            return override
-        if has_secret_word(key):
-            return not _only_describes_secret(key, fields)
-        return _AMBIGUOUS_KEY.fullmatch(key) is not None and _looks_like_token(fields[key])
+            override = self.names.get_override(key)
+            if override is False:  # `showNames`
+                continue
+            if override:  # `maskNames`
+                candidates.append((key, _Condition.ALWAYS))
+            elif has_secret_word(key):
+                candidates.append((key, _Condition.UNLESS_DESCRIPTIVE))
+            elif inherited:
+                candidates.append((key, inherited))
+            elif _AMBIGUOUS_KEY.fullmatch(key):
+                candidates.append((key, _Condition.IF_TOKEN))
+        return candidates
 
-    def _inherits_secrecy(self, key: str, fields: Mapping[str, Any], parent_key: str) -> bool:
-        """Return whether a field below a secret name is secret, which is the default there."""
-        if _VALUE_KEY.fullmatch(key) and self._is_secret_variable(fields):
-            return True
-        if (override := self._names.get_override(key)) is not None:
-            return override
-        if not has_secret_word(key) and parent_key.lower().endswith("passwords"):
-            return True  # in `passwords: {user: …, database: …}`, the keys are accounts
-        return not _only_describes_secret(key, fields)
+    def _holds(self, condition: _Condition, key: str, fields: Mapping[str, Any]) -> bool:
+        match condition:
+            case _Condition.IF_SECRET_VARIABLE:
+                return self._is_secret_variable(fields)
+            case _Condition.UNLESS_DESCRIPTIVE:
+                return not _only_describes_secret(key, fields)
+            case _Condition.IF_TOKEN:
+                return _looks_like_token(fields[key])
+            case _Condition.ALWAYS:
+                return True
 
     def _is_secret_variable(self, fields: Mapping[str, Any]) -> bool:
         """Return whether the object is a secret variable, such as `{name: TOKEN, value: …}`."""
@@ -120,8 +140,7 @@ class SecretFieldFinder:
             return False
         names = (fields[key] for key in fields if _NAME_KEY.fullmatch(key))
         return any(
-            isinstance(name, str) and self._names.is_secret(name, is_variable=True)
-            for name in names
+            isinstance(name, str) and self.names.is_secret(name, is_variable=True) for name in names
         )
 
 

@@ -3,9 +3,9 @@
 A template often copies only part of a secret, so the likely parts are stored too:
 
 >>> secrets = SecretSet(ObjectNames())
->>> secrets.add_value("Bearer plum7-harbor")
->>> secrets.add_value("postgres")
->>> sorted(secrets.values)
+>>> secrets.add_with_parts("Bearer plum7-harbor")
+>>> secrets.add_with_parts("postgres")
+>>> sorted(secrets.freeze())
 ['Bearer plum7-harbor', 'plum7-harbor']
 
 Storing too little leaks a copy of a secret. Storing too much, such as `postgres` or the name of a
@@ -17,11 +17,11 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import unquote
 
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.documents import list_unquoted_parts
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.randomness import find_random_words, find_tokens
-from foretell.secrets.readable import is_common_value
 from foretell.text.encoded_text import decode_text
 
 # A line such as `Bearer TOKEN`, `NAME=TOKEN` or `db:5432:shop:me:PASSWORD`, but not `https://host`.
@@ -39,39 +39,57 @@ _URL_AUTHORITY: Final = re.compile(r"://[\w.:@\[\]-]*+")
 class SecretSet:
     """The secrets of one cluster or Terraform workspace.
 
+    The methods reject more as the evidence for a secret gets weaker:
+
+        add_unfiltered   rejects nothing
+        add              rejects common values (`postgres`) and the names of objects
+        add_fragment     also rejects identifiers (`eu-west-1`) and parts of those names
+
     In each method, `is_password` means that the text's own key is a name such as `password`. Then
     even a plain word or number is stored, unless it's short.
     """
 
     def __init__(self, object_names: ObjectNames) -> None:
-        self.values: set[str] = set()
+        self._values: set[str] = set()
         self._object_names = object_names
 
+    def freeze(self) -> frozenset[str]:
+        """Return a snapshot of the secrets."""
+        return frozenset(self._values)
+
+    def add_unfiltered(self, text: str) -> None:
+        """Add exactly this text."""
+        self._values.add(text)
+
     def add(self, text: str, *, is_password: bool = False) -> None:
-        """Add a text and its URL-decoded form, unless it's a common value or an object's name."""
+        """Add a text and its URL-decoded form."""
         if self._object_names.has_readable_name(text):
             return
-        if is_common_value(text, name_looks_secret=is_password):
+        if is_common_value(text, is_password=is_password):
             return
 
-        self.values.add(text)
+        self._values.add(text)
         url_decoded = unquote(text)
-        if not is_common_value(url_decoded, name_looks_secret=True):
-            self.values.add(url_decoded)
+        if not is_common_value(url_decoded, is_password=True):
+            self._values.add(url_decoded)
 
-    def add_value(self, text: str, *, is_password: bool = False) -> None:
+    def add_fragment(self, text: str, *, is_password: bool = False) -> None:
+        """Add a text that occurs inside a secret, and may be a harmless part of it."""
+        if not self.is_identifier(text):
+            self.add(text, is_password=is_password)
+
+    def add_with_parts(self, text: str, *, is_password: bool = False) -> None:
         """Add the whole value of a secret field, and the passwords and tokens inside it."""
         self.add(text, is_password=is_password)
         self._add_random_words(text)
 
         for credential in _find_embedded_credentials(text):
-            if not self.is_identifier(credential):
-                self.add(credential)
+            self.add_fragment(credential)
 
         # If a template renders `Winter2024 #10` without quotes, YAML reads just `Winter2024`.
         for part in list_unquoted_parts(text, split_at_commas=is_password):
-            if part != text and not self.is_identifier(part):
-                self.add(part, is_password=is_password)
+            if part != text:
+                self.add_fragment(part, is_password=is_password)
 
     def add_excerpt(self, text: str) -> None:
         """Add a secret from a longer text, such as the rest of the line after `password:`."""
@@ -97,8 +115,8 @@ class SecretSet:
 
         for word in find_random_words(text):
             is_name = word.islower() and word in self._object_names  # as in `NAME.example.com`
-            if not (is_name or word.isdigit() or self.is_identifier(word)):
-                self.add(word)
+            if not (is_name or word.isdigit()):
+                self.add_fragment(word)
 
 
 def is_url_or_multiline(text: str) -> bool:

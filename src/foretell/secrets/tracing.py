@@ -16,10 +16,11 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames
 from foretell.secrets.randomness import find_tokens, is_random
-from foretell.secrets.readable import is_common_value, is_name, may_be_object_name
+from foretell.secrets.readable import is_name, may_be_object_name
 from foretell.secrets.search import find_substrings, list_encoded_forms
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks

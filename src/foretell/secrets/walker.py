@@ -1,12 +1,17 @@
 """Traverse a parsed JSON or YAML document, and classify each value.
 
 Collecting secrets, masking them, and locating them in YAML source must agree on which values are
-secret. So each of these is a subclass of `Walker`, which chooses the method for each value:
+secret. So each of these is a subclass of `Walker`, which chooses the method for each value.
 
-    an entry in a Secret's `data`               visit_sensitive
-    the host in a secret connection string      visit_field_of_secret
-    `password: abc`                             visit_secret_by_name
-    `image: nginx`                              visit_string
+Two things pass down the tree: *flags*, which mark values explicitly, and whether a key such as
+`password` encloses the value. The first matching row applies:
+
+    flag True            an entry in a Secret's `data`            visit_sensitive
+    flag PUBLIC                                                   not visited
+    flag INSIDE_SECRET   the host in a secret connection string   visit_field_of_secret
+    a secret name        `password: abc`                          visit_secret_by_name
+    flag ADDRESS         `aws_vpc.main["eu"]`                     visit_address
+    anything else        `image: nginx`                           visit_string, visit_number
 
 A walk never modifies the document, and returns the *same object* if nothing is replaced. Callers
 rely on that, and compare with `is`.
@@ -17,7 +22,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import Any, Final
 
-from foretell.secrets.names import SecretNames
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_manifests import make_manifest_flags
@@ -44,9 +48,9 @@ _MAX_SHORT_NUMBER_DIGITS: Final = 3
 class Walker(ABC):
     """Base class for document visitors. Each `visit_*` method returns the value's replacement."""
 
-    def __init__(self, names: SecretNames) -> None:
-        self.names = names
-        self._secret_fields = SecretFieldFinder(names)
+    def __init__(self, field_finder: SecretFieldFinder) -> None:
+        self.names = field_finder.names
+        self._secret_fields = field_finder
         self._tree_cache: dict[str, Any] = {}
 
     @abstractmethod
@@ -82,24 +86,25 @@ class Walker(ABC):
         return keys
 
     def visit_key_without_value(
-        self, fields: dict[str, Any], parent_key: str, name_looks_secret: bool
+        self, fields: dict[str, Any], parent_key: str, is_under_secret_name: bool
     ) -> Any:
         """Visit an object such as `{abc: null}`, which may come from the unquoted text `{abc}`."""
-        return self._walk_object(fields, None, parent_key, name_looks_secret)
+        return self._walk_object(fields, None, parent_key, is_under_secret_name)
 
     def walk(
         self,
         value: Any,
         flags: SensitiveFlags = None,
         key: str = "",
-        name_looks_secret: bool = False,
+        *,
+        is_under_secret_name: bool = False,
     ) -> Any:
         """Return `value` with each part replaced by the result of its `visit_*` method.
 
         Args:
             flags: The parts of the value that are marked as sensitive, such as `{"auth": True}`.
             key: The key that the value is stored under, if any.
-            name_looks_secret: The value or one of its parents has a name such as `password`.
+            is_under_secret_name: The value or one of its parents has a name such as `password`.
         """
         if flags is True:
             return self.visit_sensitive(value, key)
@@ -110,19 +115,19 @@ class Walker(ABC):
             if flags is SpecialFlag.CACHEABLE:
                 return self._walk_cached(value)
             if len(value) == 1 and not flags and None in value.values():
-                return self.visit_key_without_value(value, key, name_looks_secret)
-            return self._walk_object(value, flags, key, name_looks_secret)
+                return self.visit_key_without_value(value, key, is_under_secret_name)
+            return self._walk_object(value, flags, key, is_under_secret_name)
         if type(value) is list:
-            return self._walk_list(value, flags, key, name_looks_secret)
-        return self._visit_scalar(value, flags, key, name_looks_secret)
+            return self._walk_list(value, flags, key, is_under_secret_name)
+        return self._visit_scalar(value, flags, key, is_under_secret_name)
 
     def _visit_scalar(
-        self, value: Any, flags: SensitiveFlags, key: str, name_looks_secret: bool
+        self, value: Any, flags: SensitiveFlags, key: str, is_under_secret_name: bool
     ) -> Any:
         is_inside_secret = flags is SpecialFlag.INSIDE_SECRET
-        if is_inside_secret and (name_looks_secret or not self.is_public_setting(value, key)):
+        if is_inside_secret and (is_under_secret_name or not self.is_public_setting(value, key)):
             return self.visit_field_of_secret(value, key)
-        if name_looks_secret and not _is_reference_bool_or_short_number(value):
+        if is_under_secret_name and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
         if not isinstance(value, str):
             return self.visit_number(value)
@@ -135,15 +140,15 @@ class Walker(ABC):
         fields: dict[str, Any],
         flags: SensitiveFlags,
         parent_key: str,
-        name_looks_secret: bool,
+        is_under_secret_name: bool,
     ) -> dict[str, Any]:
         if "kind" in fields and (manifest_flags := make_manifest_flags(fields)):
             # A Kubernetes Secret: the flags cover its data, and its metadata stays readable.
             flags = merge_flags(flags, manifest_flags)
-            name_looks_secret = False
+            is_under_secret_name = False
 
         field_flags = get_field_flags(flags, fields)
-        if name_looks_secret:
+        if is_under_secret_name:
             secret_keys = self._secret_fields.find_keys_below_secret_name(fields, parent_key)
         else:
             secret_keys = self._secret_fields.find_keys(fields, parent_key)
@@ -154,7 +159,7 @@ class Walker(ABC):
                 replacement = self.visit_string(value, key)  # same result as `walk`, but faster
             else:
                 replacement = self.walk(
-                    value, field_flags.get(key), key, name_looks_secret=key in secret_keys
+                    value, field_flags.get(key), key, is_under_secret_name=key in secret_keys
                 )
             if replacement is not value:
                 replacements[key] = replacement
@@ -166,15 +171,18 @@ class Walker(ABC):
         return fields if new_keys == keys else dict(zip(new_keys, fields.values(), strict=True))
 
     def _walk_list(
-        self, items: list[Any], flags: SensitiveFlags, key: str, name_looks_secret: bool
+        self, items: list[Any], flags: SensitiveFlags, key: str, is_under_secret_name: bool
     ) -> list[Any]:
         new_items = []
         previous = None
         for index, item in enumerate(items):
             # In `["--password", "abc"]`, the previous item is the name.
-            is_secret = name_looks_secret or self._secret_fields.is_secret_argument(previous, item)
+            is_secret = is_under_secret_name or self._secret_fields.is_secret_argument(
+                previous, item
+            )
             item_key = "" if type(item) is dict else key
-            new_items.append(self.walk(item, get_child_flags(flags, index), item_key, is_secret))
+            item_flags = get_child_flags(flags, index)
+            new_items.append(self.walk(item, item_flags, item_key, is_under_secret_name=is_secret))
             previous = item
 
         is_unchanged = all(map(operator.is_, new_items, items))

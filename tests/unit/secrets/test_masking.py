@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.secrets.change_notes import annotate_changes
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.secrets.names import DEFAULT_NAMES
-from foretell.secrets.readable import is_common_value
 from foretell.secrets.search import merge_spans
 from foretell.secrets.sensitivity import (
     SensitiveFlags,

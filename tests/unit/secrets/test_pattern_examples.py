@@ -412,7 +412,7 @@ EXAMPLES = {
         ],
         ["***", "(sensitive values)"],
     ),
-    "masking._LARGE_NUMBER": search(["pin=«1234567»", "«1.234567e+06»"], ["123456", "0.1234567"]),
+    "locator._LARGE_NUMBER": search(["pin=«1234567»", "«1.234567e+06»"], ["123456", "0.1234567"]),
     "masking._INSTANCE_KEY": search(['aws_vpc.main«["eu"]»', 'x.a«["a\\"]b"]»'], ["x.a[0]"]),
     **table("names._NON_SECRET_FORMATS", NON_SECRET_NAMES),
     "names._NON_SECRET_NAME": combine(NON_SECRET_NAMES, ["_api_key_", "_db_password_"]),
@@ -465,11 +465,15 @@ EXAMPLES = {
     "readable._OTHER_SEPARATOR": search(["shop«/»db", "Shop« »DB"], ["shop-db"]),
     "readable._API_VERSION": search(["apps«/v1»", "batch«/v1beta1»"], ["apps/v1x"]),
     "readable._FIELD_NAME": fullmatch(["user_data", "hostPID"], ["Winter2024"]),
-    "readable._NUMERIC": fullmatch(["10.0.0.12", "*/5 * * * *", "2024-01-31T12:00Z"], ["0x1f"]),
-    "readable._LONG_NUMBER": fullmatch(["1234-5678-9012-3456", "4815162342108"], ["123456789012"]),
-    "readable._SINGLE_WORD": fullmatch(["Postgres", "ADMIN"], ["BlueHorse"]),
-    "readable._CONSONANT_CLUSTER": search(["xkqzvwpt"], ["postgresql"]),
-    "readable._WORD_ENDING": search(["infrastructure", "notifications"], ["correcthorse"]),
+    "common_values._NUMERIC": fullmatch(
+        ["10.0.0.12", "*/5 * * * *", "2024-01-31T12:00Z"], ["0x1f"]
+    ),
+    "common_values._LONG_NUMBER": fullmatch(
+        ["1234-5678-9012-3456", "4815162342108"], ["123456789012"]
+    ),
+    "common_values._SINGLE_WORD": fullmatch(["Postgres", "ADMIN"], ["BlueHorse"]),
+    "common_values._CONSONANT_CLUSTER": search(["xkqzvwpt"], ["postgresql"]),
+    "common_values._WORD_ENDING": search(["infrastructure", "notifications"], ["correcthorse"]),
     **table("references._REFERENCE_FORMATS", REFERENCES),
     "references._REFERENCE": combine(REFERENCES, PASSWORDS),
     "scanner._SECRET_KIND": search(["kind: Secret", '{"kind": "Secret"}'], ["kind: SecretStore"]),

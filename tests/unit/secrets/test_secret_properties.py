@@ -13,9 +13,10 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from foretell.kubernetes.diff import compare
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.names import NAMING_ATTRIBUTE
 from foretell.secrets.randomness import resembles_name
-from foretell.secrets.readable import is_common_value, may_be_object_name
+from foretell.secrets.readable import may_be_object_name
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.kubernetes.manifests import (

@@ -8,9 +8,9 @@ values. Any of them could be secret, and the reviewer needs none of the unchange
 import re
 from typing import Any, Final
 
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.randomness import find_tokens
-from foretell.secrets.readable import is_common_value
 from foretell.text.diff.align import align
 
 OMITTED: Final = "(unchanged, not shown)"
