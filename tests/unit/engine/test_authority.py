@@ -127,3 +127,25 @@ def test_an_ssh_url_without_a_colon_is_a_url(config: Any, refused: str) -> None:
     base = make_inventory({"allowedSources": ["git@example.com/known"]}, {})
     head = make_inventory(config, {"at": "@"})
     assert find_refusal(base, head, AgentKeys(keys, keys)) == refused
+
+
+@pytest.mark.parametrize(
+    ("path", "directory", "is_allowed"),
+    [
+        ("live/cache", "", True),
+        ("live/{{ resource.config.dir }}", "cache", True),
+        ("live/{{ resource.config.dir }}", "../evil", False),
+        ("live/.{{ resource.config.dir }}", ".", False),
+        ("live/{{ '..%cevil' % 47 }}", "", False),
+        ("live/..{{ version.name }}", "", False),
+        ("live/..", "", False),
+    ],
+)
+def test_credentials_stay_in_the_parent_directory_of_a_known_stack(
+    path: str, directory: str, is_allowed: bool
+) -> None:
+    config = {"env": ["TOKEN_{{ environment.name }}"]}
+    base = make_inventory(config | {"repository": {"url": ".", "path": "live/db"}}, {})
+    head = make_inventory(config | {"repository": {"url": ".", "path": path}}, {"dir": directory})
+    assert find_refusal(base, head, CODE) == ("" if is_allowed else "the credentials of prod")
+    assert find_refusal(head, head, CODE) == ""

@@ -36,6 +36,7 @@ _Privileges = dict[str, str]
 
 _SIMPLE_TEMPLATE = re.compile(r"(?>[^{]|\{\{ *+[.a-zA-Z0-9_]++ *+\}\})*+")
 """Plain text and `{{ dotted.names }}`. Without filters or statements, it can only copy values."""
+_DIRECTORY_NAME = re.compile(r"\w[\w.-]*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,9 +197,27 @@ def _list_code_privileges(
     environment = str(side.environment.get("name"))
     if has_own_credentials(side.agent_config, environment):
         path = str(get_field(side.agent_config, "repository", "path"))
-        parent = with_template_inputs(posixpath.dirname(path) or path, side)
-        privileges[digest("environment", environment, parent)] = f"the credentials of {environment}"
+        scope = with_template_inputs(_find_credential_scope(path, side), side)
+        privileges[digest("environment", environment, scope)] = f"the credentials of {environment}"
     return privileges
+
+
+def _find_credential_scope(path: str, side: Side) -> str:
+    """Return a stack's parent directory, or `path` itself if it has none or may lead out of it.
+
+    `live/db` gives `live`. So does `live/{{ resource.name }}`, unless the name is like `../evil`.
+    """
+    parent, name = posixpath.split(path)
+    if not parent or name == "..":
+        return path
+    if "}" not in name:
+        return parent
+
+    # An expression can compute a slash, and the version's values aren't among the inputs.
+    if not _SIMPLE_TEMPLATE.fullmatch(path) or "version." in name:
+        return path
+    _, *inputs = with_template_inputs(name, side)
+    return parent if all(_DIRECTORY_NAME.fullmatch(str(value)) for value in inputs) else path
 
 
 def _find_access_settings(side: Side, code_keys: Collection[str]) -> dict[str, list[object]]:
