@@ -1,6 +1,7 @@
 """Which configs a pull request's inventory may have."""
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -38,7 +39,7 @@ def find_refusal(base: Inventory, head: Inventory, keys: AgentKeys = HELM) -> st
     try:
         Authority([base], deployment.slug, {"tool": keys}, matches).check(agent, side)
     except InvalidRequest as error:
-        return error.message.partition("this use of ")[2].partition(". ")[0]
+        return error.message.partition("this use of ")[2].partition(". ")[0] or error.message
     return ""
 
 
@@ -149,3 +150,12 @@ def test_credentials_stay_in_the_parent_directory_of_a_known_stack(
     head = make_inventory(config | {"repository": {"url": ".", "path": path}}, {"dir": directory})
     assert find_refusal(base, head, CODE) == ("" if is_allowed else "the credentials of prod")
     assert find_refusal(head, head, CODE) == ""
+
+
+def test_a_broken_deployment_does_not_hide_the_grants_of_others() -> None:
+    base = make_inventory({}, {})
+    broken = make_inventory({}, {}, name="broken", variables=[{"key": "size"}])
+    base = replace(base, deployments=(*broken.deployments, *base.deployments))
+    head = make_inventory({}, {}, name="new")
+    assert find_refusal(base, head) == ""
+    assert "repoURL" in find_refusal(broken, head)

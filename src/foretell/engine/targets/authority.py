@@ -16,6 +16,7 @@ the author could redirect `https://{{ resource.config.host }}` by editing only t
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 
 from foretell.engine.targets.template_inputs import ANY_VERSION, with_template_inputs
@@ -26,7 +27,7 @@ from foretell.model.inventory import AgentSpec, Inventory
 from foretell.model.plan import JsonObject, PlanRequest
 from foretell.model.secret_reference import find_secret_references, read_secret_reference
 from foretell.model.side_builder import SideBuilder
-from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
+from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.urls import to_git_syntax
 from foretell.text.wording import join_names
@@ -94,18 +95,30 @@ class Authority:
         # Start with the deployment that is being checked, which usually grants all that it needs.
         deployments.sort(key=lambda pair: pair[0].slug != deployment_slug)
 
+        # A broken selector or variable only forfeits the grants that depend on it. Raising would
+        # end this generator, and later checks would miss all remaining grants.
         unfiltered = PlanRequest(tag="")
         for deployment, inventory in deployments:
+            try:
+                targets = select_inventory_targets(deployment, inventory, unfiltered, matches)
+            except InvalidRequest:
+                continue
             builder = SideBuilder(deployment, matches)
-            enabled = deployment.plan.enabled
-            for target in select_inventory_targets(deployment, inventory, unfiltered, matches):
-                for agent in select_agents(deployment, target, inventory.agents, matches):
-                    keys = self._keys_by_type.get(agent.type, AgentKeys())
-                    # A deployment without plans grants nothing, or a pull request could get its
-                    # secrets by copying it under a new name.
-                    if enabled or (enabled is None and not keys.opt_in):
-                        side = builder.build_side(target, agent, ANY_VERSION)
-                        yield _list_privileges(agent.type, side, keys)
+            for target in targets:
+                with suppress(InvalidRequest):
+                    yield from self._iter_target_grants(builder, target, inventory.agents)
+
+    def _iter_target_grants(
+        self, builder: SideBuilder, target: Target, agents: Sequence[AgentSpec]
+    ) -> Iterator[_Privileges]:
+        enabled = builder.deployment.plan.enabled
+        for agent in select_agents(builder.deployment, target, agents, builder.matches):
+            keys = self._keys_by_type.get(agent.type, AgentKeys())
+            # A deployment without plans grants nothing, or a pull request could get its secrets
+            # by copying it under a new name.
+            if enabled or (enabled is None and not keys.opt_in):
+                side = builder.build_side(target, agent, ANY_VERSION)
+                yield _list_privileges(agent.type, side, keys)
 
 
 def make_refusal(subject: str) -> InvalidRequest:
