@@ -168,7 +168,7 @@ def diagnose_unpinned_remotes(
     """Return a note for each unpinned version at head, such as `web 1.x resolves to 1.4.2`."""
     notes = []
     for remote in sorted(remote for remote in head if remote.follows):
-        name = remote.url.rpartition("/")[2]
+        name = remote.url.partition("?")[0].rpartition("/")[2]  # a query can hold a token
         detail = f"{name} {remote.follows} resolves to {remote.version}"
         if remote not in base:
             detail += ", but can change after this plan"
