@@ -247,7 +247,21 @@ def _make_verdict(rule: Rule, status: VerdictStatus, message: str = "") -> Verdi
 
 
 def merge_verdicts(verdicts: Iterable[Verdict]) -> tuple[Verdict, ...]:
-    """Return the worst verdict of each rule, sorted by policy and name."""
-    worst_last = sorted(verdicts, key=lambda verdict: list(VerdictStatus).index(verdict.status))
-    worst = {(verdict.policy, verdict.rule): verdict for verdict in worst_last}
+    """Return the worst verdict of each rule, sorted by policy and name.
+
+    A renamed target is evaluated under both names. Equally bad verdicts combine their messages,
+    so that an override can't cover a denial that nobody has seen.
+    """
+    severity = list(VerdictStatus).index
+    worst: dict[tuple[str, str], Verdict] = {}
+    for verdict in verdicts:
+        key = verdict.policy, verdict.rule
+        earlier = worst.get(key)
+        if earlier is None or severity(verdict.status) > severity(earlier.status):
+            worst[key] = verdict
+        elif verdict.status is earlier.status:
+            shown = {denial.message for denial in verdict.denials}
+            denials = [denial for denial in earlier.denials if denial.message not in shown]
+            warnings = tuple(dict.fromkeys(verdict.warnings + earlier.warnings))
+            worst[key] = replace(verdict, denials=(*verdict.denials, *denials), warnings=warnings)
     return tuple(worst[key] for key in sorted(worst))

@@ -22,6 +22,7 @@ from foretell.model.verdict import (
     VerdictStatus,
     find_rules,
     make_errored_verdicts,
+    merge_verdicts,
 )
 
 SIDE = Side(
@@ -167,3 +168,13 @@ def test_the_deadline_counts_from_the_first_attempt() -> None:
     assert invocation.compute_deadline(now) == now + 10 * minute
     assert replace(invocation, started_at=now - minute).compute_deadline(now) == now + 9 * minute
     assert replace(invocation, plan_deadline_at=now + minute).compute_deadline(now) == now + minute
+
+
+def test_a_rule_that_denies_both_identities_keeps_the_messages_of_both() -> None:
+    public, large, shared = Denial("public"), Denial("large"), Denial("shared")
+    head = Verdict("guard", "db", VerdictStatus.DENIED, denials=(public, shared), warnings=("a",))
+    base = replace(head, denials=(large, shared), warnings=("b",))
+    passed = Verdict("guard", "db", VerdictStatus.PASSED)
+
+    (merged,) = merge_verdicts([head, base, passed])
+    assert merged == replace(base, denials=(large, shared, public), warnings=("b", "a"))
