@@ -13,7 +13,7 @@ import httpx
 
 from bench import Line
 from bench.queue_floor import run_bare_jobs
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.auth.tokens import ensure_first_token

@@ -16,7 +16,7 @@ from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope
 from foretell.engine.agent.interface import Agents
 from foretell.engine.local import find_installed_agents
-from foretell.engine.store.rows import PlanInputs
+from foretell.engine.store.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request

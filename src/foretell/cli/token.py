@@ -12,7 +12,8 @@ from rich.text import Text
 
 from foretell.cli.options import parse_duration_option, warn_about_old_option
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import Token, Workspace
+from foretell.engine.store.inventory import Workspace
+from foretell.engine.store.tokens import Token
 from foretell.errors import InvalidRequest, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.roles import Role

@@ -17,7 +17,7 @@ from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.engine.store.rows import PlanInputs
+from foretell.engine.store.planned import PlanInputs
 from foretell.inventory.load import LoadedInventory, add_items, matches_any_target
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles

@@ -28,12 +28,7 @@ from foretell.engine.steps.fan_out import build_targets
 from foretell.engine.steps.invoke import Requeue, abandon_invocation, run_attempt
 from foretell.engine.steps.submit import Submission, make_plan
 from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.store.rows import (
-    FinalStatus,
-    PlanInputs,
-    PlannedInvocation,
-    PlannedTarget,
-)
+from foretell.engine.store.planned import FinalStatus, PlanInputs, PlannedInvocation, PlannedTarget
 from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver

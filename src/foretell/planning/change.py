@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import RepositoryOrigin
-from foretell.engine.store.rows import PlanInputs
+from foretell.engine.store.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import AppPathModel, DiscoveryModel

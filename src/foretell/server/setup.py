@@ -10,7 +10,7 @@ from foretell.engine.agent.registry import Registry, has_plugin_agents
 from foretell.engine.installation_key import verify_installation_key
 from foretell.engine.local import make_runner, make_tools
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge

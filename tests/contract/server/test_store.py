@@ -6,7 +6,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.server.store.postgres import PostgresStore, open_store
 from tests.support.store_contract import QueueReader, StoreContract
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from foretell.engine.steps.override import OverrideRequest, Person, override
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest

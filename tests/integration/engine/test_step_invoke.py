@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Status

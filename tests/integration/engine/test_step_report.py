@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.model.result import Pending

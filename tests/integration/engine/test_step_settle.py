@@ -8,7 +8,7 @@ import pytest
 
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.steps.settle import settle
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus

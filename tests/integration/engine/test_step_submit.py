@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import InvalidRequest, OutcomeUnknown, RateLimited, Unavailable
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest, PlanStatus

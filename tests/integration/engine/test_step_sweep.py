@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import AgentUnavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec

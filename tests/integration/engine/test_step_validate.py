@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import Unavailable
 from foretell.model.change import Action, ResourceChange
 from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code

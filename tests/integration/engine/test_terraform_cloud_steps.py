@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.model.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus

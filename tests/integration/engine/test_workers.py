@@ -12,7 +12,7 @@ from random import Random
 import pytest
 import structlog
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Status

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge

@@ -14,7 +14,7 @@ from pydantic import SecretStr
 
 from foretell.cli.app import run
 from foretell.engine.steps.submit import Submission
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.kubernetes.agent import DiffConfig, Manifests, compare_renders
 from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key

@@ -10,7 +10,7 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.engine.steps.submit import Submission
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import Deployment
 from foretell.model.plan import DeploymentId, PlanRequest, PlanStatus, WorkspaceId
 from foretell.model.roles import Role

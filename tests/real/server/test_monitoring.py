@@ -12,7 +12,7 @@ import httpx
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.server.setup import open_backend, serve_metrics
 from foretell.system import api_server
 from foretell.system.scratch import get_scratch_directory

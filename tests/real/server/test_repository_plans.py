@@ -11,7 +11,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
 from foretell.kubernetes.gitops import render

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from foretell.engine.store.rows import Step
+from foretell.engine.store.queue import Step
 from foretell.server.store.migrate import migrate
 from foretell.server.store.postgres import PostgresStore, open_store
 from tests.support.store_contract import QueueReader, StoreContract

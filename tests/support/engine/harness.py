@@ -13,8 +13,10 @@ from foretell.engine.agent.interface import Agent
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.steps.submit import Submission, cancel, submit
 from foretell.engine.store.interface import Store
+from foretell.engine.store.inventory import Workspace
+from foretell.engine.store.planned import PlanInputs
+from foretell.engine.store.queue import Step
 from foretell.engine.store.reports import Reporter
-from foretell.engine.store.rows import PlanInputs, Step, Workspace
 from foretell.errors import ForetellError
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors

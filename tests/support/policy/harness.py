@@ -12,7 +12,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import DispatchContext

@@ -13,7 +13,7 @@ from fastapi import FastAPI
 
 from foretell.engine.agent.interface import Agent
 from foretell.engine.plans.repository_deployments import RepositoryDeployments
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors

@@ -7,7 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import Job, PlannedInvocation, PlannedTarget, Step, Workspace
+from foretell.engine.store.inventory import Workspace
+from foretell.engine.store.planned import PlannedInvocation, PlannedTarget
+from foretell.engine.store.queue import Job, Step
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Version
 from foretell.model.diagnostic import Diagnostic

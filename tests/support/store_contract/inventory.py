@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, NotFound
 from foretell.model.context import Deployed, Version
 from foretell.model.inventory import (

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from foretell.engine.store.rows import OverrideRecord
+from foretell.engine.store.overrides import OverrideRecord
 from foretell.model.override import Override, OverrideRequirement, PlanOverride
 from foretell.model.plan import Plan
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

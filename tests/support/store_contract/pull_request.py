@@ -4,8 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
+from foretell.engine.store.queue import Job, Step
 from foretell.engine.store.reports import ReportLocation
-from foretell.engine.store.rows import Job, Step
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest
 from foretell.model.pull_request import (
     CheckRerequested,

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import PlanReason
 from tests.support.store_contract.harness import (
     MINUTE,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from foretell.engine.store.rows import Token
+from foretell.engine.store.tokens import Token
 from foretell.errors import Conflict
 from foretell.model.roles import Role
 from foretell.system.ids import new_id

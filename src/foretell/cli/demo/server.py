@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.options import get_command_name
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import LoadedInventory, load_inventory

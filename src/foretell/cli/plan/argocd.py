@@ -16,7 +16,7 @@ from foretell.cli.log import show_warnings
 from foretell.cli.plan.local import set_context_lines
 from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
-from foretell.engine.store.rows import PlanInputs
+from foretell.engine.store.planned import PlanInputs
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.affected import AffectedApplication, CommitRange

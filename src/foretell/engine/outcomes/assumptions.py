@@ -19,7 +19,7 @@ The kind of assumption decides how far this applies:
 from dataclasses import replace
 
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
-from foretell.engine.store.rows import FinalStatus
+from foretell.engine.store.planned import FinalStatus
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import (
     Assumption,

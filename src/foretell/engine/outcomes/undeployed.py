@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from foretell.bugs import format_stack
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
-from foretell.engine.store.rows import FinalStatus
+from foretell.engine.store.planned import FinalStatus
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown

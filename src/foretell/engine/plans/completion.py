@@ -9,7 +9,7 @@ from foretell.engine.plans.inherited_overrides import inherit_overrides
 from foretell.engine.plans.observations import save_observed_versions
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.model.plan_report import PlanReport

@@ -20,7 +20,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import OverriddenDenial, OverrideRecord
+from foretell.engine.store.overrides import OverriddenDenial, OverrideRecord
 from foretell.model.digest import digest
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport

@@ -7,7 +7,7 @@ only about seven updates.
 
 from datetime import datetime, timedelta
 
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import Plan
 
 FIRST_DELAY = timedelta(seconds=2)

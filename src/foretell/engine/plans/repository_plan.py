@@ -15,7 +15,8 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import PlanInputs, RepositoryRecord
+from foretell.engine.store.planned import PlanInputs
+from foretell.engine.store.plans import RepositoryRecord
 from foretell.model.commit import CommitReport
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, Plan, PlanStatus

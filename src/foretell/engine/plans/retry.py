@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import FinalStatus, PlannedApplication, PlannedTarget
+from foretell.engine.store.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest

@@ -21,8 +21,9 @@ from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.plans.repository_plan import RepositorySteps
 from foretell.engine.plans.retry import reuse_results
 from foretell.engine.store.interface import Store, Tx
+from foretell.engine.store.planned import PlanInputs, PlannedTarget
 from foretell.engine.store.pull_requests import Forge
-from foretell.engine.store.rows import Job, PlanInputs, PlannedTarget, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.engine.targets.agent_checks import AgentChecks, check_agents
 from foretell.engine.targets.base_config import add_base_config_targets
 from foretell.engine.targets.builder import TargetBuilder

@@ -22,7 +22,8 @@ from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_resp
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import FinalStatus, Job, Step
+from foretell.engine.store.planned import FinalStatus
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy

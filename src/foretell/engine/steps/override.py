@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from foretell.engine.plans.inherited_overrides import save_override_scope
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import Job, OverrideRecord, Step
+from foretell.engine.store.overrides import OverrideRecord
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from foretell.engine.store.interface import Store, Tx
+from foretell.engine.store.queue import Job, Step
 from foretell.engine.store.reports import Reporter
-from foretell.engine.store.rows import Job, Step
 from foretell.errors import RateLimited
 from foretell.model.plan import Plan, PlanId, PlanStatus
 

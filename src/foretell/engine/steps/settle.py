@@ -8,7 +8,7 @@ each see the other as unfinished, and the plan would never complete.
 from foretell.engine.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.system.clock import Clock
 

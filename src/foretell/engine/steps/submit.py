@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 
 from foretell.engine.plans.progress import make_first_report_job
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import (
     Conflict,
     InvalidRequest,

@@ -16,13 +16,12 @@ from foretell.engine.store.inventory import InventoryTx
 from foretell.engine.store.invocations import InvocationTx
 from foretell.engine.store.overrides import OverrideTx
 from foretell.engine.store.pages import PageTx
-from foretell.engine.store.plans import PlanTx, QueueTx
+from foretell.engine.store.plans import PlanTx
 from foretell.engine.store.pull_requests import PullRequestTx
+from foretell.engine.store.queue import QueueTx
 from foretell.engine.store.reports import ReportTx
 from foretell.engine.store.tokens import TokenTx
-from foretell.model.plan import (
-    PlanId,
-)
+from foretell.model.plan import PlanId
 from foretell.system.clock import Clock
 from foretell.system.rate_limit import RateLimiter
 

@@ -5,10 +5,10 @@ job agents and policies. A deployment's *target* is a resource in an environment
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.rows import ObservedTarget, RecordedVersion, Workspace
 from foretell.model.context import Deployed
 from foretell.model.inventory import (
     AgentSpec,
@@ -19,6 +19,44 @@ from foretell.model.inventory import (
     Policy,
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+
+
+@dataclass(frozen=True, slots=True)
+class Workspace:
+    """A tenant. Its data isn't visible from other workspaces."""
+
+    id: WorkspaceId
+    slug: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedVersion:
+    """The version that a client has reported as deployed on a target."""
+
+    environment_id: EnvironmentId
+    resource_id: ResourceId
+    tag: str
+    recorded_at: datetime
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObservedTarget:
+    """A target that an earlier plan found.
+
+    Attributes:
+        deployment: The deployment's slug, if it comes from a repository's own inventory.
+        version: The deployed revision, if the agent reports one.
+    """
+
+    environment_id: EnvironmentId
+    environment_name: str
+    resource_id: ResourceId
+    resource_name: str
+    resource_identifier: str
+    observed_at: datetime
+    deployment: str | None = None
+    version: str | None = None
 
 
 class InventoryTx(Protocol):

@@ -5,11 +5,48 @@ that, each covered denial is stored with digests. See `engine/plans/inherited_ov
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
-from foretell.engine.store.rows import OverriddenDenial, OverrideRecord
 from foretell.model.override import PlanOverride
-from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.model.plan import DeploymentId, JsonObject, Plan, PlanId, TargetId, WorkspaceId
+
+
+@dataclass(frozen=True, slots=True)
+class OverrideRecord:
+    """The audit log's entry for a decision to accept a change that a policy rule denied.
+
+    Attributes:
+        token_id: The id of the API token or of the signed-in person.
+        subject: A description of the deployment, the version and the denials, because the entry
+            outlives the plan.
+    """
+
+    id: str
+    workspace_id: WorkspaceId
+    deployment_id: DeploymentId
+    plan_id: PlanId
+    token_id: str
+    plan_override: PlanOverride
+    subject: JsonObject
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OverriddenDenial:
+    """A denial that an override covers. A later plan inherits the override if the digests match.
+
+    Attributes:
+        head: The commit of the pull request that the plan was for.
+        denial_digest: Covers the diffs, the rule and the messages that the person saw.
+        content_digest: Covers the changed files and unmasked results, which a diff can hide.
+    """
+
+    override_id: str
+    target_id: TargetId
+    pull_request_key: str
+    head: str
+    denial_digest: str
+    content_digest: str
 
 
 class OverrideTx(Protocol):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.rows import UserIdentity
+from foretell.engine.store.tokens import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.summary import Summary
 from foretell.report.sections.headline.model import Headline

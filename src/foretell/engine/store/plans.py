@@ -1,4 +1,4 @@
-"""The storage interface for plans, their reports and the job queue.
+"""The storage interface for plans and their reports.
 
 A plan is *computing* until it completes or fails. It's deleted when it expires.
 
@@ -7,16 +7,42 @@ which `make_supersede_key` derives from the deployment, the pull request and the
 client's *idempotency key* instead makes a repeated request return the existing plan.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.rows import Job, PlanInputs, QueueState, RepositoryRecord
+from foretell.engine.store.planned import PlanInputs
+from foretell.model.changed_file import ChangedFile
+from foretell.model.commit import InventorySuggestions
+from foretell.model.context import Revisions
+from foretell.model.inventory import RepositorySettings
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PlannedCommit, PushChanges
 from foretell.report.sections.headline.model import Headline
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryRecord:
+    """The report data of a whole repository's plan, other than its targets.
+
+    Attributes:
+        deployments: The name of each deployment, by slug.
+        ambiguities: Messages about uncertain guesses of auto-detection.
+        inventory_changes: Descriptions of the pull request's edits to the inventory.
+        files: The changed files, and whether a target covers them.
+        suggestions: Inventory settings to propose to the user.
+    """
+
+    settings: RepositorySettings
+    revisions: Revisions
+    deployments: Mapping[str, str]
+    ambiguities: tuple[str, ...] = ()
+    inventory_changes: tuple[str, ...] = ()
+    files: tuple[ChangedFile, ...] = ()
+    suggestions: InventorySuggestions | None = None
 
 
 class PlanTx(Protocol):
@@ -126,21 +152,3 @@ class PlanTx(Protocol):
         Keeps a plan while it or one of its invocations is computing, because the agent must first
         remove the objects that it created on other systems.
         """
-
-
-class QueueTx(Protocol):
-    """Database operations on the job queue."""
-
-    async def enqueue(self, jobs: Sequence[Job]) -> None:
-        """Add jobs to the queue. Workers see them only when the transaction commits."""
-
-    async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
-        """Enqueue all unsettled invocations of the plan."""
-
-    async def enqueue_missing_jobs(self) -> int:
-        """Enqueue a job for each unfinished invocation, plan or pull request event that lacks one.
-
-        Returns the number of new jobs.
-        """
-
-    async def get_queue_state(self) -> QueueState: ...

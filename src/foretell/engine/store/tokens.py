@@ -1,11 +1,61 @@
 """The storage interface for API tokens, which are looked up by their SHA-256 digest."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.rows import RequestContext, Token
-from foretell.model.plan import WorkspaceId
+from foretell.engine.store.inventory import Workspace
+from foretell.model.plan import Plan, WorkspaceId
+from foretell.model.roles import Role
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A bearer token. Only its SHA-256 is stored.
+
+    Without a `workspace_id`, it's valid for all workspaces. Without `expires_at`, it's valid until
+    it's revoked.
+    """
+
+    id: str
+    name: str
+    role: Role
+    digest: str
+    workspace_id: WorkspaceId | None
+    created_at: datetime
+    expires_at: datetime | None = None
+    revoked_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class UserIdentity:
+    """A person who signed in at the identity provider.
+
+    Attributes:
+        id: A UUID that stays the same if the name changes.
+        groups: Only those of the person's groups that have a role in Foretell.
+    """
+
+    id: str
+    name: str
+    groups: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RequestContext:
+    """An HTTP request's token, and the workspace, deployment and plan that its URL names.
+
+    A field is None if there is no such item. A person's session has an `identity` in place of a
+    token, which is valid until `identity_expires_at`.
+    """
+
+    token: Token | None
+    workspace: Workspace | None
+    deployment_slug: str | None
+    plan: Plan | None
+    identity: UserIdentity | None = None
+    identity_expires_at: datetime | None = None
 
 
 class TokenTx(Protocol):

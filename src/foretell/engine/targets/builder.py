@@ -18,7 +18,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from foretell.engine.store.rows import PlanInputs, PlannedTarget
+from foretell.engine.store.planned import PlanInputs, PlannedTarget
 from foretell.engine.targets.agent_checks import AgentChecks
 from foretell.engine.targets.invocations import InvocationBuilder
 from foretell.engine.targets.revisions import InventoryRevision, TargetKey, TargetPair

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Problem
 from foretell.inventory.changes import index_items
 from foretell.inventory.repository import OWNER_LABEL, REPO_LABEL, find_repositories

@@ -10,7 +10,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
 from foretell.inventory.identity import parse_uuid

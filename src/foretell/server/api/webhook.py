@@ -17,7 +17,7 @@ from fastapi.security import APIKeyHeader
 
 from foretell.engine.steps.pull_request import DELIVERY_RETENTION
 from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import InvalidRequest, Problem
 from foretell.forges.github.events import parse_event
 from foretell.model.pull_request import Event, PlanComment, PullRequestEvent, get_pr_or_commit_key

@@ -10,7 +10,8 @@ from fastapi.security.base import SecurityBase
 from fastapi.security.utils import get_authorization_scheme_param
 
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import RequestContext, Token, Workspace
+from foretell.engine.store.inventory import Workspace
+from foretell.engine.store.tokens import RequestContext, Token
 from foretell.model.plan import Plan
 from foretell.model.roles import Role
 from foretell.server.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt

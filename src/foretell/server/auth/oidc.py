@@ -19,7 +19,7 @@ import jwt
 import structlog
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Forbidden, ForetellError, NotFound, Unavailable
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role

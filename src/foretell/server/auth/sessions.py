@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pages import BrowserSession
-from foretell.engine.store.rows import UserIdentity
+from foretell.engine.store.tokens import UserIdentity
 from foretell.errors import Forbidden
 from foretell.server.auth.tokens import hash_token
 

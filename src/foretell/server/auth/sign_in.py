@@ -17,7 +17,7 @@ from authlib.oauth2.rfc7636 import create_s256_code_challenge
 from authlib.oidc.core import CodeIDToken
 from joserfc.errors import ClaimError
 
-from foretell.engine.store.rows import UserIdentity
+from foretell.engine.store.tokens import UserIdentity
 from foretell.errors import Forbidden, Unavailable
 from foretell.server.auth.oidc import (
     ALGORITHM,

@@ -11,7 +11,8 @@ from datetime import datetime
 from uuid import UUID, uuid5
 
 from foretell.engine.store.interface import Store
-from foretell.engine.store.rows import Token, Workspace
+from foretell.engine.store.inventory import Workspace
+from foretell.engine.store.tokens import Token
 from foretell.errors import Conflict, Forbidden, NotFound
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role

@@ -6,15 +6,9 @@ from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any
 
-from foretell.engine.store.rows import (
-    ObservedTarget,
-    PlanInputs,
-    RecordedVersion,
-    RequestContext,
-    Token,
-    UserIdentity,
-    Workspace,
-)
+from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, Workspace
+from foretell.engine.store.planned import PlanInputs
+from foretell.engine.store.tokens import RequestContext, Token, UserIdentity
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed

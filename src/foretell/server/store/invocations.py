@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from foretell.engine.store.rows import (
+from foretell.engine.store.planned import (
     FinalStatus,
     PlannedApplication,
     PlannedInvocation,

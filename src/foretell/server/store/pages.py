@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 
 from foretell.engine.store.pages import BrowserSession, DeploymentPlan
-from foretell.engine.store.rows import UserIdentity
+from foretell.engine.store.tokens import UserIdentity
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary

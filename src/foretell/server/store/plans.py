@@ -6,15 +6,10 @@ from functools import partial
 
 import msgspec
 
-from foretell.engine.store.rows import (
-    Job,
-    OverriddenDenial,
-    OverrideRecord,
-    PlanInputs,
-    QueueState,
-    RepositoryRecord,
-    Step,
-)
+from foretell.engine.store.overrides import OverriddenDenial, OverrideRecord
+from foretell.engine.store.planned import PlanInputs
+from foretell.engine.store.plans import RepositoryRecord
+from foretell.engine.store.queue import Job, QueueState, Step
 from foretell.errors import IllegalTransition
 from foretell.model.limits import PlanUsage
 from foretell.model.override import Override, PlanOverride

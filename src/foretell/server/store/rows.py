@@ -6,7 +6,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any
 
-from foretell.engine.store.rows import Token
+from foretell.engine.store.tokens import Token
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef, DispatchContext, Side
 from foretell.model.evidence import Evidence

@@ -15,7 +15,7 @@ from psycopg.adapt import AdaptersMap, Buffer, Dumper, Loader
 from psycopg.rows import dict_row
 from psycopg_pool import AsyncConnectionPool
 
-from foretell.engine.store.rows import Job
+from foretell.engine.store.queue import Job
 from foretell.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from foretell.server.store.codec import escape_text, unescape_text
 from foretell.server.store.queue import enqueue

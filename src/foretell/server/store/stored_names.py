@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from foretell.engine.store.rows import RepositoryRecord
+from foretell.engine.store.plans import RepositoryRecord
 from foretell.model.change import ResourceChange
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Assumption, Diagnostic

@@ -10,7 +10,7 @@ from fastapi.responses import HTMLResponse, RedirectResponse
 from starlette.routing import Match, Route
 from starlette.types import Receive, Scope, Send
 
-from foretell.engine.store.rows import RequestContext
+from foretell.engine.store.tokens import RequestContext
 from foretell.errors import (
     Expired,
     Forbidden,

@@ -7,8 +7,8 @@ from datetime import datetime
 from fastapi import Request, Response
 
 from foretell.engine.store.interface import Tx
+from foretell.engine.store.inventory import Workspace
 from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.rows import Workspace
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.pull_request import PullRequest

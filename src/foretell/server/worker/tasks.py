@@ -18,8 +18,8 @@ from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
+from foretell.engine.store.queue import Step
 from foretell.engine.store.reports import Reporter
-from foretell.engine.store.rows import Step
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates

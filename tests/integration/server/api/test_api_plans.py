@@ -13,7 +13,7 @@ import msgspec
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Unavailable
 from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits

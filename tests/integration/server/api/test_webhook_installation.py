@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,

@@ -9,7 +9,7 @@ from hashlib import sha256
 import pytest
 
 from foretell.engine.steps.submit import cancel
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import OutcomeUnknown
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported

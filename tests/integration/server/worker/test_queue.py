@@ -24,7 +24,7 @@ from pgqueuer.domain.types import HealthCheckId, QueueEntrypoint, QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 from structlog.testing import capture_logs
 
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.queue import enqueue

@@ -19,7 +19,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role

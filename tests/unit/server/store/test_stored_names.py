@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 from msgspec import inspect
 
+from foretell.engine.store.inventory import ObservedTarget
+from foretell.engine.store.plans import RepositoryRecord
 from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.rows import ObservedTarget, RepositoryRecord, UserIdentity
+from foretell.engine.store.tokens import UserIdentity
 from foretell.model.change import ResourceChange
 from foretell.model.context import Deployed, DispatchContext
 from foretell.model.evidence import Evidence

@@ -11,8 +11,8 @@ from foretell.engine.plans.repository_deployments import Deployments
 from foretell.engine.steps.pull_request.services import PullRequestServices
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
+from foretell.engine.store.queue import Job, Step
 from foretell.engine.store.reports import CheckNotice, PostedNotice
-from foretell.engine.store.rows import Job, Step
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.pull_request import PullRequest

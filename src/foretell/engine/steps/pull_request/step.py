@@ -18,7 +18,7 @@ from foretell.engine.steps.pull_request.rerun import rerun_plans
 from foretell.engine.steps.pull_request.services import PullRequestServices
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.rows import Job, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.model.pull_request import CheckRerequested, MergeGroupEvent, PullRequestEvent
 

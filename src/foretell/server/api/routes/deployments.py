@@ -4,7 +4,7 @@ from operator import attrgetter
 
 from fastapi import APIRouter, Request, Response
 
-from foretell.engine.store.rows import ObservedTarget
+from foretell.engine.store.inventory import ObservedTarget
 from foretell.model.plan import PlanRequest
 from foretell.model.target import select_inventory_targets
 from foretell.report.document.encoding import encode

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.rows import Workspace
+from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id, parse_uuid

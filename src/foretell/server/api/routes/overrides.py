@@ -5,7 +5,7 @@ from typing import Any
 from fastapi import APIRouter, Request, Response
 
 from foretell.engine.steps.override import OverrideRequest, OverrideResult, Person, override
-from foretell.engine.store.rows import OverrideRecord
+from foretell.engine.store.overrides import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
 from foretell.report.document.encoding import encode

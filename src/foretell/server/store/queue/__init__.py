@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 
-from foretell.engine.store.rows import Job
+from foretell.engine.store.queue import Job
 
 if TYPE_CHECKING:
     from pgqueuer.domain.settings import DBSettings
