@@ -1,8 +1,11 @@
 """Summarize the change of one object in a line, such as `web: replicas 2 → 3 and 1 more`.
 
-The summary names the most dangerous field, as ranked by `impact.py`, and counts the others. In
-field paths, brackets hold a list element's name or index, or a quoted map key:
-`spec.containers[web].args[0]`, `data["app.conf"]`.
+The summary names the most dangerous field, as ranked by `impact.py`, and counts the others.
+`split_path` divides a field's path into three kinds of segments:
+
+    .replicas       a map key
+    ["app.conf"]    a map key that needs quotes
+    [web] or [0]    a list element, by name or index
 """
 
 import json
@@ -89,17 +92,18 @@ def _summarize_fields(change: ResourceChange) -> str:
         return ""
 
     kind_impact = classify_kind(change.kind)
-    ranks = [RANKS[classify_field(field, kind_impact)] for field in fields]
+
+    def rank(field: FieldChange) -> int:
+        return RANKS[classify_field(field, kind_impact)]
+
     # Scaling to zero stops the workload, so it outranks every other field.
     scale_to_zero = next(filter(sets_zero_replicas, fields), None)
-    worst = scale_to_zero or fields[ranks.index(min(ranks))]
+    worst = scale_to_zero or min(fields, key=rank)
     # Omit the image's name if it only repeats the object's name.
     summary = _describe_field_change(worst).replace(f"image {change.name} ", "image ")
 
     # Labels and annotations count only if nothing else changes.
-    significant = [
-        field for field, rank in zip(fields, ranks, strict=True) if rank < RANKS[Impact.METADATA]
-    ]
+    significant = [field for field in fields if rank(field) < RANKS[Impact.METADATA]]
     locations = {(field.path, field.text_line) for field in significant or fields}
     other_count = len(locations) - 1
     return f"{summary} and {other_count} more" if other_count else summary
@@ -154,14 +158,17 @@ def shorten_path(path: str) -> str:
     last = segments[-1] if segments else ""
     parent = segments[-2].removeprefix(".") if len(segments) > 1 else ""
 
-    is_in_named_element = parent.startswith("[") and not FINAL_INDEX.fullmatch(parent)
-    if last == ".value" and is_in_named_element:
-        return parent.strip('["]')
+    if "[" in parent:
+        # In `env[LOG_LEVEL].value`, only the element's name is informative. An index isn't.
+        is_named = parent.startswith("[") and not FINAL_INDEX.fullmatch(parent)
+        return _get_name(parent if last == ".value" and is_named else last)
+    if not parent or parent in _GENERIC_KEYS or "[" in last:
+        return _get_name(last)
+    return parent + last
 
-    has_brackets = "[" in parent or "[" in last
-    if parent and not has_brackets and parent not in _GENERIC_KEYS:
-        return parent + last
-    return last.removeprefix(".").strip('["]')
+
+def _get_name(segment: str) -> str:
+    return segment.removeprefix(".").strip('["]')
 
 
 def shorten_value(value: object) -> str | None:

@@ -3,12 +3,12 @@
 The impact is a heuristic for Kubernetes and Terraform alike. A deletion ranks by whether the object
 holds data. An update ranks by its most dangerous field, and an ordinary field by the object's kind:
 
-    aws_db_instance, deleted            DATA_LOSS
+    aws_db_instance, deleted            DATA_LOSS   from `_STATEFUL_KIND`
     Deployment, new image               IMAGE       from `_FIELD_PATTERNS`
     Deployment, new `spec.replicas`     WORKLOAD    from `_KIND_PATTERNS`
 
-Extend those two tables to classify another field or kind. A *rank* is an impact's position in
-`Impact`, so a lower rank is more dangerous. Start reading at `determine_impact`.
+Extend those tables to classify another database, field or kind. A *rank* is an impact's position
+in `Impact`, so a lower rank is more dangerous. Start reading at `determine_impact`.
 """
 
 import re
@@ -19,33 +19,32 @@ from functools import lru_cache
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.text.diff.fields import FieldChange
 
-_KIND_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
-    (impact, re.compile(rf"(?:^|_)(?:{words})(?:_|$)"))
-    for impact, words in (
-        (Impact.SCHEMA, "custom_resource_definition"),
-        (
-            Impact.ACCESS,
-            "acl|authorization|firewall|gateway|iam|ingress|lb|load_balancer|network_policy"
-            "|permission|policy_attachment|role|role_binding|route|security_group|service_account"
-            "|webhook",
-        ),
-        (
-            Impact.WORKLOAD,
-            "autoscaler|container|cron_job|daemon_set|deployment|function|instance|job|lambda"
-            "|node_pool|pod|replica_set|service|stateful_set|task_definition",
-        ),
-    )
-)
+
+def _match_any(names: str) -> re.Pattern[str]:
+    """Match space-separated names as whole words: `db` in `aws_db_instance`, but not `mongodb`."""
+    return re.compile(rf"(?:^|_)(?:{'|'.join(names.split())})(?:_|$)")
+
+
+_KIND_PATTERNS = {
+    Impact.SCHEMA: _match_any("custom_resource_definition"),
+    Impact.ACCESS: _match_any("""
+        acl authorization firewall gateway iam ingress lb load_balancer network_policy permission
+        policy_attachment role role_binding route security_group service_account webhook
+    """),
+    Impact.WORKLOAD: _match_any("""
+        autoscaler container cron_job daemon_set deployment function instance job lambda node_pool
+        pod replica_set service stateful_set task_definition
+    """),
+}
 """Impacts by whole words in a snake-case kind. The first match wins, so `service_account` is
 `ACCESS`, although `service` is `WORKLOAD`."""
 
-_STATEFUL_KIND = re.compile(
-    r"(?:^|_)(?:bucket|custom_resource_definition|database|db|disk|dynamodb_table|efs|file_system"
-    r"|filesystem|kms_key|key_vault|namespace|persistent_volume|sql|stateful_set|storage_account"
-    r"|volume|bigquery_dataset|bigquery_table|bigtable|cosmosdb|docdb|elasticache|filestore|mssql"
-    r"|mysql|opensearch_domain|postgresql|postgres_cluster|rds_cluster|redis|redshift_cluster"
-    r"|spanner)(?:_|$)"
-)
+_STATEFUL_KIND = _match_any("""
+    bigquery_dataset bigquery_table bigtable bucket cosmosdb custom_resource_definition database db
+    disk docdb dynamodb_table efs elasticache file_system filestore filesystem key_vault kms_key
+    mssql mysql namespace opensearch_domain persistent_volume postgres_cluster postgresql
+    rds_cluster redis redshift_cluster spanner sql stateful_set storage_account volume
+""")
 _STORAGE_SETTING_KIND = re.compile(
     r"_(?:acl|alarm|association|attachment|binding|class|iam_\w{1,60}|member|notification"
     r"|policy|rule|user|versioning|configuration|grant|role|public_access_block"
@@ -70,17 +69,21 @@ _METADATA = (
     r"\.(?:labels|annotations)\b"
 )
 """The labels or annotations of an object or a nested template: `spec.template.metadata.labels`."""
+_METADATA_KEY = _METADATA + ".{0,99}"
+"""Precedes a text that can occur anywhere in the key of a label or annotation."""
 
 _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(path))
     for impact, path in (
-        # Labels and annotations with an effect, such as `eks.amazonaws.com/role-arn` or
-        # `helm.sh/resource-policy`, must precede the general pattern for metadata.
-        (Impact.ACCESS, _METADATA + r".{0,99}(?:ingress\.|load-balancer|pod-security|apparmor)"),
-        (Impact.ACCESS, _METADATA + r".{0,99}(?:aggregate-to-|role-arn|iam\.|workload\.identity)"),
+        # Exposure and isolation: `nginx.ingress.kubernetes.io/auth-url`.
+        (Impact.ACCESS, _METADATA_KEY + r"(?:ingress\.|load-balancer|pod-security|apparmor)"),
         (Impact.ACCESS, r"^spec\.(?:loadBalancerSourceRanges|externalIPs)\b"),
-        (Impact.WORKLOAD, _METADATA + r".{0,99}(?:istio-injection|/inject\b)"),
-        (Impact.CONFIGURATION, _METADATA + r".{0,99}/(?:resource-policy|sync-options|prune)\b"),
+        # Permissions: `eks.amazonaws.com/role-arn`.
+        (Impact.ACCESS, _METADATA_KEY + r"(?:aggregate-to-|role-arn|iam\.|workload\.identity)"),
+        # Sidecars: `linkerd.io/inject`.
+        (Impact.WORKLOAD, _METADATA_KEY + r"(?:istio-injection|/inject\b)"),
+        # Protection from deletion: `helm.sh/resource-policy`.
+        (Impact.CONFIGURATION, _METADATA_KEY + r"/(?:resource-policy|sync-options|prune)\b"),
         # A CRD's schema is minor, but a version that is no longer served isn't.
         (Impact.SCHEMA, r"^spec\.versions\[\w*\]\.schema\b"),
         (
@@ -99,26 +102,26 @@ _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 """The position of each impact in a report, the worst first."""
-_HALF_RANK = 0.5
-"""Added to a rank to sort a change last within that impact."""
-DENIAL_RANK = RANKS[Impact.ACCESS] - _HALF_RANK / 2
-"""The rank of policy denials and errors: after even the last `RECREATION`, and before `ACCESS`."""
+# Offsets for sorting between one rank and the next.
+_LAST_IN_RANK = 0.5
+_AFTER_RANK = 0.75
+DENIAL_RANK = RANKS[Impact.RECREATION] + _AFTER_RANK
+"""The rank of policy denials and errors."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
 """`SCHEMA` and all less dangerous changes are minor: reports collapse and truncate them first."""
 
 
 def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ()) -> Impact:
-    """Return the impact of a change, given its masked or unmasked `fields`.
+    """Return the impact of a change, ranking an update by `fields`, or else by its kind.
 
-    `change.fields` isn't read. Without `fields`, an update has the impact of its kind.
+    `fields` is separate from `change.fields`, so that `raise_impact` can pass the unmasked ones.
     """
     if change.is_forgotten:  # `RECREATION` also covers objects that are no longer managed
         return Impact.RECREATION
     if change.action is Action.NO_OP:
         return Impact.NONE
 
-    kind = qualify_kind(change)
-    holds_data = _STATEFUL_KIND.search(kind) and not _STORAGE_SETTING_KIND.search(kind)
+    holds_data = _holds_data(change)
     if is_destructive(change):
         return Impact.DATA_LOSS if holds_data else Impact.DELETION
 
@@ -132,6 +135,11 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
     # A hook's Job is minor, but its PersistentVolumeClaim or ClusterRole isn't.
     is_minor_hook = change.hook_phases and not holds_data and impact is not Impact.ACCESS
     return Impact.HOOK if is_minor_hook else impact
+
+
+def _holds_data(change: ResourceChange) -> bool:
+    kind = qualify_kind(change)  # a `Cluster` may or may not be a database
+    return bool(_STATEFUL_KIND.search(kind)) and not _STORAGE_SETTING_KIND.search(kind)
 
 
 def get_impact(change: ResourceChange) -> Impact:
@@ -157,8 +165,8 @@ def rank_by_risk(change: ResourceChange) -> float:
     Scaling a workload to 0 stops it as a deletion does, so it follows the deletions.
     """
     if scales_to_zero(change):
-        return RANKS[Impact.DELETION] + _HALF_RANK
-    return RANKS[get_impact(change)] + (_HALF_RANK if change.action is Action.ADD else 0)
+        return RANKS[Impact.DELETION] + _LAST_IN_RANK
+    return RANKS[get_impact(change)] + (_LAST_IN_RANK if change.action is Action.ADD else 0)
 
 
 def rank_fields(kind: str, fields: Iterable[FieldChange]) -> int:
@@ -176,7 +184,7 @@ def _find_worst_impact(kind: str, fields: Iterable[FieldChange]) -> Impact:
 def classify_kind(kind: str) -> Impact:
     """Return the default impact of a change to this Kubernetes kind or Terraform type."""
     name = _to_snake_case(kind)
-    impacts = (impact for impact, pattern in _KIND_PATTERNS if pattern.search(name))
+    impacts = (impact for impact, pattern in _KIND_PATTERNS.items() if pattern.search(name))
     return next(impacts, Impact.CONFIGURATION)
 
 

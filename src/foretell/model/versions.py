@@ -25,29 +25,37 @@ _VERSION_LABEL = re.compile(
     r'\.labels(?:\.chart|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\])\Z'
 )
 
-# Paths of fields that may repeat a version.
+# The allowlist: paths of fields that may repeat a version.
+# `metadata.annotations["example.com/version"]`
 _VERSION_METADATA = re.compile(r'(?i)\.(?:labels|annotations)\b.{0,300}(?:version|chart)(?:"\])?\Z')
+# `containers[web].env[APP_VERSION].value`
 _VERSION_VARIABLE = re.compile(r"(?i)\.env\[[\w.-]{0,100}(?:version|tag)\]\.value\Z")
+# `containers[web].args[0]`, or any variable, but only if the value is an image
 _ARGUMENT_OR_VARIABLE = re.compile(r"\.(?:(?:args|command)\[\d++\]|env\[[\w.-]++\]\.value)\Z")
-_DEPLOYER_SOURCE_VERSION = re.compile(
-    r"spec\.(?:chart\.spec\.version|ref\.(?:tag|digest)|version"
-    r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.targetRevision)"
-)
-_DEPLOYER_VALUES = re.compile(
-    r"spec\.(?:values|images|postBuild\.substitute"
-    r"|(?:template\.spec\.)?source(?:s\[[^\]]++\])?\.(?:helm|kustomize\.images))\b"
-)
-
 # A line such as `tag: 1.3.0` in a ConfigMap's `values.yaml`, for Flux's `valuesFrom`.
 _VALUES_KEY = re.compile(r'data\["[\w.-]{0,100}values\.ya?ml"\]')
 _VERSION_LINE = re.compile(r" *+(?:image|tag|version): \S++\n?")
+
+# `spec.source` or `spec.sources[0]` of an Argo CD Application, or of an ApplicationSet's template.
+_ARGO_SOURCE = r"spec\.(?:template\.spec\.)?source(?:s\[[^\]]++\])?"
+_DEPLOYER_SOURCE_VERSION = re.compile(
+    r"spec\.chart\.spec\.version"  # HelmRelease
+    r"|spec\.version"  # HelmChart
+    r"|spec\.ref\.(?:tag|digest)"  # GitRepository, OCIRepository
+    rf"|{_ARGO_SOURCE}\.targetRevision"
+)
+_DEPLOYER_VALUES = re.compile(
+    r"spec\.values\b"  # HelmRelease
+    r"|spec\.(?:images|postBuild\.substitute)\b"  # Kustomization
+    rf"|{_ARGO_SOURCE}\.(?:helm|kustomize\.images)\b"
+)
 
 _GITOPS_GROUPS = ("argoproj.io/", "fluxcd.io/")
 _ARGO_WORKLOADS = ("Rollout", "CronWorkflow", "WorkflowTemplate")
 """Kinds that share Argo CD's API group, but run pods themselves."""
 
 _CHECKSUM_FIELD = re.compile(r"(?i)\.template\.metadata\.annotations\b.{0,300}(?:checksum|hash)")
-_CHECKSUM_PAIR = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 _WORD_SEPARATOR = re.compile(r"""([\s="']++)""")
 
 _Update = tuple[str, str]
@@ -71,7 +79,7 @@ class NewVersions:
 
     def explain(self, change: ResourceChange, field: FieldChange) -> bool:
         """Return whether the version updates fully explain the change of this field."""
-        if not _may_be_version(field):
+        if not _is_text_outside_selector(field):
             return False
         if is_version(change, field):
             return True
@@ -82,7 +90,27 @@ class NewVersions:
         if _is_deployer(change) and _DEPLOYER_SOURCE_VERSION.fullmatch(field.path):
             # An image with the same numbers doesn't explain a new `targetRevision`.
             return _differs_only_by(field, self._source_updates)
-        return _may_repeat_version(change, field) and _differs_only_by(field, self._all_updates)
+        return _is_allowlisted(change, field) and _differs_only_by(field, self._all_updates)
+
+
+def _is_allowlisted(change: ResourceChange, field: FieldChange) -> bool:
+    path = field.path
+    if _VERSION_METADATA.search(path) or _VERSION_VARIABLE.search(path):
+        return True
+    if _is_deployer(change):
+        return bool(_DEPLOYER_VALUES.match(path))
+    if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):
+        return bool(_VERSION_LINE.fullmatch(field.new))
+    return bool(_ARGUMENT_OR_VARIABLE.search(path)) and _is_image_argument(field)
+
+
+def _is_image_argument(field: FieldChange) -> bool:
+    """Return whether both values name the same image, as in `--sidecar=quay.io/a/proxy:1.2.3`."""
+    old, new = (text.rpartition("=")[2] for text in (field.old, field.new))
+    # Without a registry host, a text such as `agent/web:1.2.3` may not be an image.
+    has_registry = "/" in old and "." in old.partition("/")[0]
+    is_image = has_registry and bool(IMAGE.fullmatch(old))
+    return is_image and _get_image_name(old) == _get_image_name(new)
 
 
 def is_version(change: ResourceChange, field: FieldChange) -> bool:
@@ -90,7 +118,7 @@ def is_version(change: ResourceChange, field: FieldChange) -> bool:
 
     Major updates and downgrades count. A switch to an image or chart with another name doesn't.
     """
-    if _is_deployer(change) or not _may_be_version(field):
+    if _is_deployer(change) or not _is_text_outside_selector(field):
         return False
     if changes_image(field):
         return _get_image_name(field.old) == _get_image_name(field.new)
@@ -113,10 +141,10 @@ def is_checksum(field: FieldChange) -> bool:
 
 
 def _has_checksum_values(field: FieldChange) -> bool:
-    return bool(_CHECKSUM_PAIR.fullmatch(f"{field.old} {field.new}"))
+    return all(_CHECKSUM.fullmatch(str(value)) for value in (field.old, field.new))
 
 
-def _may_be_version(field: FieldChange) -> bool:
+def _is_text_outside_selector(field: FieldChange) -> bool:
     are_texts = isinstance(field.old, str) and isinstance(field.new, str)
     # A version in a selector changes which objects match, so it's never harmless.
     return are_texts and "selector" not in field.path.lower()
@@ -135,8 +163,8 @@ def _is_deployer(change: ResourceChange) -> bool:
 def _list_forms(old: str, new: str) -> Iterator[_Update]:
     """Yield each form in which another field may repeat an update.
 
-    For `web:v1.2@sha256:…`, these are the whole text, `v1.2@sha256:…`, `sha256:…`, `v1.2` and
-    `1.2`.
+    >>> list(_list_forms("web-1.2", "web-1.3"))
+    [('web-1.2', 'web-1.3'), ('1.2', '1.3')]
     """
     yield old, new
 
@@ -147,6 +175,7 @@ def _list_forms(old: str, new: str) -> Iterator[_Update]:
     if old_image and new_image:
         old_tag = old_image["tag"]
         new_tag = new_image["tag"]
+        # A chart's values can hold `v1.2@sha256:…`, only the digest, or only the tag.
         yield old[old_image.start("tag") :], new[new_image.start("tag") :]
         yield old_image["digest"] or "", new_image["digest"] or ""
         yield old_tag, new_tag
@@ -155,24 +184,6 @@ def _list_forms(old: str, new: str) -> Iterator[_Update]:
     new_number = VERSION.search(new_tag)
     if old_number and new_number:
         yield old_number.group(), new_number.group()
-
-
-def _may_repeat_version(change: ResourceChange, field: FieldChange) -> bool:
-    """Return whether the field is on the allowlist."""
-    path = field.path
-    if _VERSION_METADATA.search(path) or _VERSION_VARIABLE.search(path):
-        return True
-    if _is_deployer(change):
-        return bool(_DEPLOYER_VALUES.match(path))
-    if change.kind == "ConfigMap" and _VALUES_KEY.fullmatch(path):
-        return bool(_VERSION_LINE.fullmatch(field.new))
-
-    # Operators take images as arguments or variables: `--sidecar=quay.io/a/proxy:1.2.3`. Require a
-    # registry host, because a text such as `agent/web:1.2.3` may not be an image.
-    old, new = (text.rpartition("=")[2] for text in (field.old, field.new))
-    has_registry = "/" in old and "." in old.partition("/")[0]
-    is_same_image = bool(IMAGE.fullmatch(old)) and _get_image_name(old) == _get_image_name(new)
-    return bool(_ARGUMENT_OR_VARIABLE.search(path)) and has_registry and is_same_image
 
 
 def _differs_only_by(field: FieldChange, updates: Set[_Update]) -> bool:
