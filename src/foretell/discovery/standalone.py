@@ -221,7 +221,7 @@ def _make_source_for_deployers(
     namespaces = {use.namespace for use in uses if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
     namespace = namespaces.pop() if len(namespaces) == 1 else "default"
 
-    can_be_listed = all(use.is_replaced_by_listing for use in uses)
+    can_be_listed = all(use.can_plan_as_listed_app for use in uses)
     suggestion = ""
     problems: dict[str, str] = {}  # by deployer
     for use in uses:

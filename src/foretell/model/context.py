@@ -225,31 +225,7 @@ class ApplicationResource:
 class DispatchContext:
     """The input of one invocation: one agent planning one target.
 
-    Attributes:
-        proposed: None if the target is being removed.
-        current: None if the deployed state is unknown. At least one side is always set.
-        head: The commit and pull request that the plan is reported on.
-        attempt: The number of this call of the agent's `plan`, from 1, or 0 if unknown. It's saved
-            before each call, so an agent can detect that the previous call was interrupted.
-        revisions: Set if the plan compares two commits of a repository. The agent may then skip
-            charts and directories that are the same in both.
-        plans_all: Forbids that skipping (`foretell plan --all`).
-        assumption: A guess that the target depends on. The engine adds it to the agent's result.
-        amendments: Replacements that the engine applies to the agent's findings.
-        needs_all_objects: Whether a mandatory policy rule reads unchanged objects too. An affected
-            target or application must then return all of its objects.
-        has_mandatory_rules: Whether a policy rule can block the change. The agent must then report
-            each new value that is hidden from the rules as unknown. Both flags are only set when
-            two revisions of a repository are compared.
-        application: The application that this target represents, if the request selects it
-            without its cluster. Otherwise "".
-        applications: The applications in this cluster that the inventory lists as resources. The
-            agent returns a result for each in `Done.applications`.
-        base_identities: The target as the base revision describes it, if that differs. Policies
-            match these too, so a pull request can't escape a policy by renaming the target.
-        target_branch: Set if a server plans a pull request with the server's own inventory.
-        observed_version: The version that the agent found running. It's only for the policy
-            rules: the engine sets it on a copy of the context after the agent has finished.
+    `engine/targets/` sets the fields, except where a later step is named.
     """
 
     invocation_id: InvocationId
@@ -257,21 +233,47 @@ class DispatchContext:
     workspace_id: WorkspaceId
     agent: AgentRef
     proposed: Side | None
+    """None if the target is being removed."""
     current: Side | None
+    """None if the deployed state is unknown. At least one side is always set."""
     head: CommitRef | None = None
+    """Where the plan is reported. The files of the head revision are in `revisions.head`."""
     attempt: int = 0
+    """The number of this call of the agent's `plan`, from 1, or 0 if unknown. It's saved before
+    each call and set by the `invoke` step, so an agent can detect an interrupted call."""
     compare: CompareSettings = COMPARE_ALL
     revisions: Revisions | None = None
+    """Set if the plan compares two commits of a repository. The agent may then skip charts and
+    directories that are the same in both."""
     plans_all: bool = False
+    """Render the unchanged charts and directories too (`foretell plan --all`)."""
     assumption: Assumption | None = None
+    """A guess that the target depends on. The engine adds it to the agent's result."""
     amendments: tuple[Amendment, ...] = ()
+    """Replacements that the engine applies to the agent's findings."""
+
+    # Set by `apply_policies`, and only if two revisions of a repository are compared.
     needs_all_objects: bool = False
+    """Whether a mandatory policy rule reads unchanged objects too. An affected target or
+    application must then return all of its objects."""
     has_mandatory_rules: bool = False
+    """Whether a policy rule can block the change. The agent must then report each new value that is
+    hidden from the rules as unknown."""
+
     application: str = ""
+    """The application that this target represents, if the request selects it without its cluster.
+    Otherwise ""."""
     applications: tuple[ApplicationResource, ...] = ()
+    """The applications in this cluster that the inventory lists as resources. The agent returns a
+    result for each in `Done.applications`."""
     base_identities: tuple[TargetIdentity, ...] = ()
+    """The target as the base revision describes it, if that differs. Policies match these too, so a
+    pull request can't escape a policy by renaming the target."""
     target_branch: TargetBranch | None = None
+    """Set if a server plans a pull request with the server's own inventory."""
     observed_version: str | None = None
+    """The version that the agent found running. It's only for the policy rules: the engine sets it
+    on a copy of the context after the agent has finished."""
 
     @property
     def mode(self) -> ComparisonMode:
@@ -297,6 +299,7 @@ class DispatchContext:
 
     @property
     def base(self) -> Checkout | None:
+        """The base revision. Its counterpart is `revisions.head`, and not `head`."""
         return self.revisions.base if self.revisions else None
 
     @property

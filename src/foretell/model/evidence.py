@@ -67,7 +67,7 @@ class SourceUse:
         return bool(self.revision or self.missing_source)
 
     @property
-    def is_replaced_by_listing(self) -> bool:
+    def can_plan_as_listed_app(self) -> bool:
         """Whether listing its path under `discovery.apps` would be enough to plan that path.
 
         Such an entry specifies where a path is deployed, but lacks the deployer's inline values.
@@ -83,7 +83,7 @@ class RemoteVersion:
     """The version of a chart, repository or file that a render has fetched.
 
     Attributes:
-        url: Identifies the remote in both revisions. Never show it.
+        url: Identifies the remote in both revisions. Never show it whole: it can hold a token.
         follows: The range, tag or branch that resolved to `version`, or "" if it's pinned.
     """
 
@@ -112,42 +112,41 @@ class Evidence:
 
     A server stores this as one JSON value. Mask secrets in every text. A new field with a default
     needs no migration.
-
-    Attributes:
-        failure: Why the plan can't be applied. The target is errored, but its diffs are shown.
-        diagnostics: The reasons why a result is unknown or partial, and any assumptions.
-        notes: Further sentences for the report, which don't repeat a diagnostic.
-        is_affected: False if rendering was skipped, because no input differs between the revisions.
-        matches_target_branch: Set by the engine if the pull request is proven not to cause the
-            diff, which its base branch has too.
-        changed_files: The changed files that were read, or None if the agent doesn't track reads.
-        lacks_only_deployers: The result is unknown only because of the `uses` with a diagnostic.
-        is_input_complete: Whether policy rules receive the whole change. If None, they're assumed
-            to unless a result is unknown. Read it through `Done.is_complete`.
-        is_fully_shown: The diffs are proven to reflect every edit to templates and values, apart
-            from minor version updates. Otherwise, the change needs review.
-        compared: The rendered commits. The engine adds the baseline if the agent doesn't.
-        observed_version: The revision that the deployer reports, such as Argo CD's synced revision.
-        names: Added by the engine for an auto-discovered target and its applications.
-        apply_command: The command that applies the target without a pull request, if there is one.
     """
 
     failure: str = ""
+    """Why the plan can't be applied. The target is errored, but its diffs are shown."""
     diagnostics: tuple[Diagnostic, ...] = ()
+    """The reasons why a result is unknown or partial, and any assumptions."""
     notes: tuple[str, ...] = ()
+    """Further sentences for the report, which don't repeat a diagnostic."""
     is_affected: bool = True
+    """False if rendering was skipped, because no input differs between the revisions."""
     matches_target_branch: bool = False
+    """Set by the engine if the pull request is proven not to cause the diff, which its base branch
+    has too."""
     changed_files: tuple[str, ...] | None = None
+    """The changed files that were read, or None if the agent doesn't track reads."""
     uses: tuple[SourceUse, ...] = ()
     lacks_only_deployers: bool = False
+    """For `planning/fallback/`: the result is unknown only because of the `uses` that have a
+    diagnostic, so rendering their sources in another way can complete it."""
     remotes: tuple[RemoteChange, ...] = ()
     is_input_complete: bool | None = None
+    """For policies: whether rules receive the whole change. By default, a mandatory rule denies a
+    partial one. None means yes, unless a result is unknown. Read it through `Done.is_complete`."""
     is_fully_shown: bool = False
+    """For `report/risk.py`: the diffs are proven to reflect every edit to templates and values,
+    apart from minor version updates. Otherwise, the change needs review."""
     compared: ComparedRevisions = NOT_COMPARED
+    """The rendered commits. The engine adds the baseline if the agent doesn't."""
     observed_version: str | None = None
+    """The revision that the deployer reports, such as Argo CD's synced revision."""
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
+    """Added by the engine for an auto-discovered target and its applications."""
     apply_command: str = ""
+    """The command that applies the target without a pull request, if there is one."""
 
 
 NO_EVIDENCE = Evidence()

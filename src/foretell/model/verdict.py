@@ -73,9 +73,16 @@ class Rule:
     conftest: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     def digest(self) -> str:
-        """Return a digest that changes whenever the rule does."""
+        """Return a digest that changes whenever the rule does.
+
+        Signed overrides contain it. To keep them valid, omit any new field of this class or of
+        `OverrideRequirement` while it has its default, as for `conftest`. This must not change:
+
+        >>> Rule("guard", "host", "package guard").digest()[-12:]
+        '0b90b78d60d8'
+        """
         fields = asdict(self)
-        if not self.conftest:  # signed overrides contain digests from before this field existed
+        if not self.conftest:
             del fields["conftest"]
         return digest("rule1", fields)
 
@@ -213,7 +220,7 @@ def evaluate_findings(
 
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:
-    """Return an errored verdict for each rule."""
+    """Return an errored verdict for each rule. As for evaluated ones, the engine adds digests."""
     return tuple(_make_verdict(rule, VerdictStatus.ERRORED, message) for rule in rules)
 
 

@@ -126,7 +126,7 @@ def _declare_deployed_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
     destination = rollup.names.destination if rollup.names else ""
     for use in rollup.uses:
         is_templated = "{{" in "".join(use.paths)
-        if is_templated or not use.is_replaced_by_listing:
+        if is_templated or not use.can_plan_as_listed_app:
             continue
         if not (use.deployer and use.files and use.paths):
             continue
