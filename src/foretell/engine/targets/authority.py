@@ -42,14 +42,16 @@ _DIRECTORY_NAME = re.compile(r"\w[\w.-]*")
 
 @dataclass(frozen=True, slots=True)
 class AgentKeys:
-    """An agent's classification of its config keys. By default, a pull request may change none.
+    """Which of an agent's config keys a pull request may change. By default, none.
+
+    An agent sets `repository_keys` if it only renders files, or `code_keys` if it runs them.
 
     Attributes:
-        repository_keys: Keys that only select what to render, such as Helm's `chart` and `values`.
-        connection_keys: Keys that can hold a URL or receive a secret's value, such as `chart`.
+        repository_keys: May change, as they only select what to render: Helm's `chart`, `values`.
+        connection_keys: Restricts those: these can't change to a new URL or secret, as in `chart`.
         opt_in: Whether the agent plans only deployments with `plan.enabled: true`.
-        code_keys: Keys that give the repository's code no access that it lacks, such as Terraform's
-            `workspace`. `repository.path` is a nested key, and `vars.*` is every key of a map.
+        code_keys: May change, as they give the code no new access: Terraform's `workspace`,
+            `repository.path` (a nested key), `vars.*` (all keys). Ignored with `repository_keys`.
     """
 
     repository_keys: Collection[str] = ()
@@ -165,8 +167,8 @@ def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Pr
     for key in config.keys() & keys.repository_keys & set(keys.connection_keys):
         values = config[key] if isinstance(config[key], list) else [config[key]]
         for value in values:
-            inputs = with_template_inputs(value, side)
-            if _may_be_url_or_secret(str(value), str(inputs)):
+            if _may_be_url_or_secret(value, side):
+                inputs = with_template_inputs(value, side)
                 privileges[digest("connection", agent_type, key, inputs)] = key
 
     # Auto-detection guesses these URLs from files that the author can edit. They act like
@@ -176,13 +178,16 @@ def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Pr
     return privileges
 
 
-def _may_be_url_or_secret(text: str, text_with_inputs: str) -> bool:
+def _may_be_url_or_secret(setting: object, side: Side) -> bool:
     """Return False only if a setting is certain to render to a plain path or version."""
+    text = str(setting)
     # An expression can compute anything: `{{ 'oci%c//evil.test/x' % 58 }}`.
     if not _SIMPLE_TEMPLATE.fullmatch(text):
         return True
 
-    # Secret references (`{'env': 'TOKEN'}`) and nearly all URLs have a colon.
+    # Nearly all URLs have a colon. So does the `str()` of any map that a template reads, which
+    # covers secret references: `{'env': 'TOKEN'}`.
+    text_with_inputs = str(with_template_inputs(setting, side))
     if ":" in text_with_inputs:
         return True
 

@@ -23,15 +23,9 @@ from foretell.engine.targets.agent_checks import AgentChecks
 from foretell.engine.targets.invocations import InvocationBuilder
 from foretell.engine.targets.revisions import InventoryRevision, TargetKey, TargetPair
 from foretell.errors import InvalidRequest
-from foretell.model.context import (
-    ApplicationResource,
-)
+from foretell.model.context import ApplicationResource
 from foretell.model.plan import Plan, PlanRequest, TargetId
-from foretell.model.target import (
-    PART_OF,
-    SelectorMatcher,
-    Target,
-)
+from foretell.model.target import PART_OF, SelectorMatcher, Target
 from foretell.system.ids import new_id
 
 
@@ -81,24 +75,24 @@ class TargetBuilder:
         self, selected: Mapping[TargetKey, TargetPair]
     ) -> dict[TargetKey, PlannedTarget]:
         """Build one target for each cluster that has selected applications in the head."""
-        head_targets = {key: pair.target for key, pair in selected.items() if pair.head}
         applications_by_cluster = defaultdict(list)
-        for target in head_targets.values():
-            if target.parent_key:
-                applications_by_cluster[target.parent_key].append(target)
+        for pair in selected.values():
+            if pair.head and pair.target.parent_key:
+                applications_by_cluster[pair.target.parent_key].append(pair.target)
         if not applications_by_cluster:
             return {}
 
-        # A request can select `eu/web` without `eu`. The cluster's agents run anyway, but the
-        # first selected application takes the cluster's place in the report.
+        # A request can select `eu/web` without `eu`, whose agents must run anyway.
         unfiltered = self._select(PlanRequest(self._request.tag))
         clusters = {}
         for key, applications in applications_by_cluster.items():
             for application in applications:
                 _check_application(unfiltered[application.key], cluster=unfiltered.get(key))
             cluster = self._build_target(unfiltered[key])
-            shown_as = head_targets.get(key, applications[0])
-            clusters[key] = _add_applications(cluster, applications, shown_as)
+            if key not in selected or selected[key].head is None:
+                # The first application takes the place of the unselected cluster in the report.
+                cluster = replace(cluster, target=applications[0])
+            clusters[key] = _add_applications(cluster, applications)
         return clusters
 
     def _build_target(self, pair: TargetPair) -> PlannedTarget:
@@ -130,10 +124,9 @@ def _check_application(pair: TargetPair, cluster: TargetPair | None) -> None:
         )
 
 
-def _add_applications(
-    cluster: PlannedTarget, applications: Sequence[Target], shown_as: Target
-) -> PlannedTarget:
-    """Make a cluster's agents plan `applications`. `shown_as` is the cluster or one of them."""
+def _add_applications(cluster: PlannedTarget, applications: Sequence[Target]) -> PlannedTarget:
+    """Make a cluster's agents plan `applications`, one of which may be `cluster.target` itself."""
+    shown_as = cluster.target
     shown_application = shown_as.resource.name if shown_as.parent_key else ""
     other_applications = tuple(
         ApplicationResource(target.resource.id, target.resource.identifier, target.resource.name)
@@ -149,4 +142,4 @@ def _add_applications(
                 context, application=shown_application, applications=other_applications
             )
         invocations.append(replace(invocation, context=context))
-    return replace(cluster, target=shown_as, invocations=tuple(invocations))
+    return replace(cluster, invocations=tuple(invocations))

@@ -64,13 +64,13 @@ class InvocationBuilder:
         if not agent_pairs:
             message = "no job agent matches the deployment's jobAgentSelector"
             skipped = _skip(_new_invocation(_NO_AGENT), message)
-            return (self._add_identities(skipped, pair, base_agent=_NO_AGENT),)
+            return (self._bind_to_policies(skipped, pair, base_agent=_NO_AGENT),)
 
         invocations = []
         for agents in agent_pairs:
             invocation = self._build_invocation(pair, agents)
             base_agent = _make_ref(agents.current) if agents.current else invocation.agent
-            invocations.append(self._add_identities(invocation, pair, base_agent))
+            invocations.append(self._bind_to_policies(invocation, pair, base_agent))
         return tuple(invocations)
 
     def _build_invocation(self, pair: TargetPair, agents: AgentPair) -> PlannedInvocation:
@@ -97,6 +97,7 @@ class InvocationBuilder:
         try:
             return replace(invocation, context=self._restrict(context, spec, check))
         except InvalidRequest as error:
+            # The config may be valid, but it isn't trusted: a new URL, for example.
             return _skip(invocation, error.message)
 
     def _build_context(
@@ -106,8 +107,11 @@ class InvocationBuilder:
         proposed = current = revisions = None
         if pair.head and agents.proposed:
             proposed = self._build_proposed_side(pair.head, agents.proposed)
-        if agents.current:
-            current = self._build_current_side(pair, agents.current)
+        if pair.base and agents.current:
+            version = Version(inputs.base_checkout.revision if inputs.base_checkout else "")
+            current = pair.base.side_builder.build_side(pair.base.target, agents.current, version)
+        elif inputs.base is None and pair.head and agents.current:
+            current = self._build_deployed_side(pair.head, agents.current)
         if inputs.base_checkout and inputs.checkout:
             revisions = Revisions(inputs.base_checkout, inputs.checkout)
 
@@ -135,18 +139,10 @@ class InvocationBuilder:
             head.target, spec, make_version(request), request_config=request.job_agent_config
         )
 
-    def _build_current_side(self, pair: TargetPair, spec: AgentSpec) -> Side | None:
-        """Return the side to compare with. None if the target is new, or its version is unknown."""
-        if pair.base:
-            checkout = self._inputs.base_checkout
-            version = Version(checkout.revision if checkout else "")
-            return pair.base.side_builder.build_side(pair.base.target, spec, version)
-        if self._inputs.base is not None:
-            return None  # the base revision doesn't have this target
-
-        assert pair.head is not None, "without a base revision, no target is removed"
-        builder = pair.head.side_builder
-        target = pair.head.target
+    def _build_deployed_side(self, head: RevisionTarget, spec: AgentSpec) -> Side | None:
+        """Return the current side in a plan without a base. None if its version is unknown."""
+        builder = head.side_builder
+        target = head.target
         deployed = self._inputs.deployed.get((target.environment.id, target.resource.id))
         if deployed:
             return builder.build_side(target, spec, deployed.version, variables=deployed.variables)
@@ -178,10 +174,13 @@ class InvocationBuilder:
                 self._authority.check(spec, side)
         return restricted
 
-    def _add_identities(
+    def _bind_to_policies(
         self, invocation: PlannedInvocation, pair: TargetPair, base_agent: AgentRef
     ) -> PlannedInvocation:
-        """In a plan of two revisions, add the names and metadata that select policies."""
+        """Keep a pull request from escaping policies by renaming a target or getting it skipped.
+
+        Policies select a target by its *identity*, its names and metadata, in either revision.
+        """
         changes = self._inputs.changes
         if not changes or invocation.status is Status.ERRORED:
             return invocation
@@ -196,7 +195,7 @@ class InvocationBuilder:
             context = replace(invocation.context, base_identities=base_identities)
             return replace(invocation, context=context)
 
-        # No agent will run. Getting a target skipped must not be a way around mandatory rules.
+        # No agent will run, so mandatory rules must decide on the missing plan.
         if _may_be_affected(pair, changes):
             return replace(invocation, skipped_as=(head_identity, *base_identities))
         return invocation
