@@ -22,11 +22,9 @@ def make_marker(location: ReportLocation, signing_key: bytes) -> str:
     The marker is signed, because Foretell may share its account with others, such as the other jobs
     of a workflow. Their comments must not be mistaken for Foretell's.
     """
-    subject = (
-        f"{location.deployment_id} {location.owner}/{location.repo}#{location.pr_number}".lower()
-    )
+    subject = f"{location.scope_id} {location.owner}/{location.repo}#{location.pr_number}".lower()
     signature = hmac.new(signing_key, subject.encode(), hashlib.sha256).hexdigest()
-    return f"<!-- foretell {location.deployment_id} {signature[:_SIGNATURE_DIGITS]} -->"
+    return f"<!-- foretell {location.scope_id} {signature[:_SIGNATURE_DIGITS]} -->"
 
 
 class Comments(Protocol):

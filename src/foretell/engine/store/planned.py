@@ -35,8 +35,12 @@ from foretell.system.reads import Changes
 class PlanInputs:
     """Everything besides the request that is needed to build one deployment's targets.
 
-    A plan compares either two revisions of a repository (`base` is set), or the requested version
-    with the deployed one (`deployed`).
+    The kind of plan determines which optional fields are used:
+
+        a version against the deployed one    `deployed`, `target_branch`
+        two revisions of a repository         `base`, both checkouts, `changes`, `assumptions`
+          of a pull request                   also `authority`, `base_configs`
+          on a server                         also `owner`
 
     Attributes:
         inventory: The proposed inventory, that of the head revision.

@@ -61,27 +61,27 @@ class ReportLocation:
     """The pull request or commit on which a deployment's plans are reported.
 
     Attributes:
-        deployment_id: The result of `get_location_id`, which can also be a workspace's id.
+        scope_id: Plans with the same id share a comment. See `get_location_id`.
         owner: The repository's owner. Like `repo`, it's case-insensitive.
         commit: The planned commit. All commits of a pull request share one comment and lease.
             Without a `pr_number`, each commit has its own lease.
     """
 
-    deployment_id: DeploymentId
+    scope_id: DeploymentId | WorkspaceId
     owner: str
     repo: str
     pr_number: int | None
     commit: str
 
 
-def get_location_id(plan: Plan) -> DeploymentId:
-    """Return the `deployment_id` of the plan's `ReportLocation`.
+def get_location_id(plan: Plan) -> DeploymentId | WorkspaceId:
+    """Return the `scope_id` of the plan's `ReportLocation`.
 
     The plans that the webhook starts share one comment for all deployments, so they use the
-    workspace's id instead.
+    workspace's id.
     """
     is_shared = plan.request.webhook.pull_request_key
-    return DeploymentId(plan.workspace_id) if is_shared else plan.deployment_id
+    return plan.workspace_id if is_shared else plan.deployment_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,13 @@ class PublishedCheck:
 
 
 class ReportTx(Protocol):
-    """Database operations on published comments and checks. The `save_*` methods check no lease."""
+    """Database operations on published comments and checks.
+
+    The `save_*` methods check no lease. Between `acquire_lease` and `release_lease`, call:
+
+        for the comment    `renew_lease` (stop if False), GitHub, `save_comment`
+        for each check     `claim_check` (stop if None), GitHub, `save_check`
+    """
 
     async def acquire_lease(
         self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta

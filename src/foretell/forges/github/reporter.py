@@ -43,7 +43,7 @@ from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
-from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus, make_page_path
+from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, group_applications
 from foretell.model.summary import summarize
@@ -155,7 +155,7 @@ class GithubReporter:
         """
         pull = posted.pull_request
         location = ReportLocation(
-            deployment_id=DeploymentId(posted.workspace_id),
+            scope_id=posted.workspace_id,
             owner=pull.owner,
             repo=pull.repo,
             pr_number=pull.ref.pr_number,

@@ -224,7 +224,7 @@ class Reports(Session):
 
 def _make_location_params(location: ReportLocation) -> Mapping[str, Any]:
     return {
-        "deployment_id": location.deployment_id,
+        "deployment_id": location.scope_id,
         "owner": location.owner.lower(),
         "repo": location.repo.lower(),
         "pr_number": location.pr_number or 0,
