@@ -244,3 +244,13 @@ def test_a_shell_comment_in_an_atlantis_step_is_ignored(tmp_path: Path, comment:
     text = f"projects: [{{dir: db}}]\nworkflows: {{default: {{plan: {{steps: {steps}}}}}}}"
     files = {"db/main.tf": BACKEND, "atlantis.yaml": text}
     assert list_stacks(tmp_path, files) == ["db @default b #c"]
+
+
+@pytest.mark.parametrize("names", [("prod-eu", "prod-us"), ("prod_eu", "prod_us")])
+def test_a_stack_gets_no_variables_of_another_region(
+    tmp_path: Path, names: tuple[str, str]
+) -> None:
+    files = {f"{name}/db/main.tf": BACKEND for name in names}
+    files |= {f"vars/{name}.tfvars": SIZE for name in names}
+
+    assert list_stacks(tmp_path, files) == [f"{name}/db ../../vars/{name}.tfvars" for name in names]

@@ -118,20 +118,25 @@ def _select_modules(modules: list[str], stem: str) -> Iterator[str]:
     >>> list(_select_modules(["dev/dns", "prod/db", "prod/dns"], "vars/dns/prod"))
     ['prod/dns']
     """
-    words = _WORD_SEPARATOR.split(stem)
-    named_modules = []
-    for module in modules:
-        name = _WORD_SEPARATOR.sub("-", posixpath.basename(module))
-        if f"-{name}-" in f"-{'-'.join(words)}-":  # whole words only: `db` isn't in `mongodb`
-            named_modules.append(module)
+    named_modules = [module for module in modules if _has_words(stem, posixpath.basename(module))]
+    environments = {
+        module: read_stack_names(module).environment for module in named_modules or modules
+    }
+    stages = set(filter(is_stage, _WORD_SEPARATOR.split(stem)))
+    # `prod.tfvars` fits both `prod-eu` and `prod-us`, but `prod-eu.tfvars` fits only the first.
+    names_region = any(
+        _WORD_SEPARATOR.search(name) and _has_words(stem, name) for name in environments.values()
+    )
 
-    stages = set(filter(is_stage, words))
-    for module in named_modules or modules:
-        environment = read_stack_names(module).environment
-        stage = _WORD_SEPARATOR.split(environment)[0]
-        is_for_another_stage = stages and environment and stage not in stages
-        if not is_for_another_stage:
+    for module, environment in environments.items():
+        required = environment if names_region else _WORD_SEPARATOR.split(environment)[0]
+        if not stages or not environment or _has_words(stem, required):
             yield module
+
+
+def _has_words(text: str, words: str) -> bool:
+    """Search for whole words, with any separators: `db` is in `main_db`, but not in `mongodb`."""
+    return _WORD_SEPARATOR.sub("-", f"-{words}-") in _WORD_SEPARATOR.sub("-", f"-{text}-")
 
 
 def _sets_variable(files: RepositoryFiles, path: str, module: str) -> bool:
