@@ -1,5 +1,6 @@
 """In which workspaces, and with which files, a discovered root module is planned."""
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -254,3 +255,13 @@ def test_a_stack_gets_no_variables_of_another_region(
     files |= {f"vars/{name}.tfvars": SIZE for name in names}
 
     assert list_stacks(tmp_path, files) == [f"{name}/db ../../vars/{name}.tfvars" for name in names]
+
+
+@pytest.mark.parametrize("command", ["echo ${X%% #*};", r"echo a\ #b;", "true;# don't\n"])
+def test_only_a_real_comment_hides_the_flags_of_a_step(tmp_path: Path, command: str) -> None:
+    steps = json.dumps([{"run": f"{command} terraform plan -var a=b"}])
+    text = f"projects: [{{dir: db}}]\nworkflows: {{default: {{plan: {{steps: {steps}}}}}}}"
+
+    assert list_stacks(tmp_path, {"db/main.tf": BACKEND, "atlantis.yaml": text}) == [
+        "db @default b"
+    ]

@@ -36,8 +36,10 @@ _SPACE_AFTER_FLAG = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) 
 _UNSUPPORTED_SETTING = re.compile(
     r"(?<![\w-])(?:TF_VAR_\w++|TF_WORKSPACE|--?(?:destroy|exclude|refresh-only|replace|target)\b)"
 )
-# Group 1 is quoted or escaped text, in which `#` starts no shell comment.
-_QUOTED_OR_COMMENT = re.compile(r"""(?s)('[^']*+'?|"(?:\\.|[^"\\])*+"?|\\.)|(?<!\S)#[^\n]*+""")
+# Group 1 is quoted text, an escape or `${…}`, in which `#` starts no shell comment.
+_QUOTED_OR_COMMENT = re.compile(
+    r"""(?s)('[^']*+'?|"(?:\\.|[^"\\])*+"?|\\.#?|\$\{[^}]*+\}?)|(?<![^\s;])#[^\n]*+"""
+)
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
 
 
