@@ -9,7 +9,8 @@ A helmfile can be a Go template, which isn't valid YAML. So its text is searched
 
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
+from functools import partial
 
 from foretell.discovery.names import PathNames, read_names
 from foretell.discovery.references import find_helmfile_paths, simplify
@@ -45,7 +46,7 @@ class Helmfiles:
         }
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
-        self.paths = _index_path_patterns(files, self._parts)
+        self.paths = self._index_path_patterns()
 
     def list_environments(self, root: str) -> dict[int, list[str]]:
         """Return the environments of a root, by the index of each revision that has the root."""
@@ -68,8 +69,22 @@ class Helmfiles:
                 names.add(DEFAULT_ENVIRONMENT)
         return {index: sorted(names) for index, names in declared.items()}
 
-    def _list_includes(self, file: str) -> Iterator[str]:
-        text = "\n".join(_list_sections("bases|helmfiles", self._files.read(file)))
+    def _index_path_patterns(self) -> dict[str, list[str]]:
+        # Paths are relative to their own file. In a base, they can also be relative to each file
+        # that uses the base.
+        starts_by_file: dict[str, set[str]] = {}
+        for part in sorted(set[str]().union(*self._parts.values())):
+            for file in find_reachable(part, partial(self._list_includes, keys="bases")):
+                starts_by_file.setdefault(file, set()).add(posixpath.dirname(part))
+
+        paths = {}
+        for file, starts in starts_by_file.items():
+            patterns = find_helmfile_paths(self._files.read(file))
+            paths[file] = [join(start, pattern) for start in starts for pattern in patterns]
+        return paths
+
+    def _list_includes(self, file: str, keys: str = "bases|helmfiles") -> Iterator[str]:
+        text = "\n".join(_list_sections(keys, self._files.read(file)))
         for pattern in find_helmfile_paths(text):
             for path in self._files.find(join(posixpath.dirname(file), pattern)):
                 yield from self._list_yaml_files(path)
@@ -78,24 +93,6 @@ class Helmfiles:
         paths = (file_or_directory, *self._files.list_children(file_or_directory))
         suffixes = (".yaml", ".yml", ".gotmpl")
         return [file for file in paths if file in self._files.files and file.endswith(suffixes)]
-
-
-def _index_path_patterns(
-    files: RepositoryFiles, parts_by_helmfile: Mapping[str, set[str]]
-) -> dict[str, list[str]]:
-    # Paths in a base are relative to each helmfile that includes it, and those in a nested
-    # helmfile to that file it Try all of these directories.
-    starts_by_part: dict[str, set[str]] = {}
-    for helmfile, parts in parts_by_helmfile.items():
-        for part in parts:
-            starts = starts_by_part.setdefault(part, {posixpath.dirname(part)})
-            starts.add(posixpath.dirname(helmfile))
-
-    paths = {}
-    for part, starts in starts_by_part.items():
-        patterns = find_helmfile_paths(files.read(part))
-        paths[part] = [join(start, path) for start in starts for path in patterns]
-    return paths
 
 
 def _is_helmfile(path: str, files: RepositoryFiles) -> bool:

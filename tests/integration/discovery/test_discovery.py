@@ -707,3 +707,14 @@ def test_a_new_chart_only_makes_the_deployments_of_its_agent_new(discover: Disco
     inventories = discover(chart("web"), chart("db") | {"foretell.yaml": json.dumps(inventory)})
 
     assert [deployment.slug for deployment in inventories.base.inventory.deployments] == ["web"]
+
+
+def test_a_nested_helmfile_claims_only_its_own_chart(discover: Discover) -> None:
+    files = {
+        **chart("chart"),
+        **chart("z/chart"),
+        "helmfile.yaml": "helmfiles: [z/helmfile.yaml]",
+        "z/helmfile.yaml": "releases:\n- chart: ./chart",
+    }
+
+    assert list_paths(discover(files)) == ["chart", "helmfile.yaml"]
