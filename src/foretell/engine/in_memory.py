@@ -1,8 +1,8 @@
 """Run a whole plan in one process, without a database or a queue.
 
-A plan has *targets*, such as the cluster `eu-1` in `prod`. An *invocation* is one agent, such as
-Helm, planning one target. Each invocation is an asyncio task here and a queued job on a server.
-Both call the same functions in `steps/`, so they produce the same report.
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+`prod-eu`. An *invocation* is one agent, such as Helm, planning one target. It's an asyncio task
+here and a queued job on a server. Both use `steps/`, so they produce the same report.
 
 `PlanRunner.run` shows the three stages for one deployment. `planning/planner.py` calls them
 separately, to plan several deployments that can depend on each other.
@@ -79,9 +79,9 @@ class FinishedPlan:
 
 @dataclass(frozen=True, slots=True)
 class PreparedPlan:
-    """A plan with its targets, before any agent has run. `workspace` is a slug."""
+    """A plan with its targets, before any agent has run."""
 
-    workspace: str
+    workspace_slug: str
     inputs: PlanInputs
     plan: Plan
     targets: Sequence[PlannedTarget] = ()
@@ -93,7 +93,7 @@ class PreparedPlan:
 
 @dataclass(frozen=True, slots=True)
 class PlanRunner:
-    """Runs plans in memory. A `workspace` argument is the workspace's slug.
+    """Runs plans in memory. A workspace is a tenant, and not a Terraform workspace.
 
     Attributes:
         validator: Evaluates policy rules. May be None if no plan has policies.
@@ -113,33 +113,35 @@ class PlanRunner:
 
     async def run(
         self,
-        workspace: str,
+        workspace_slug: str,
         request: PlanRequest,
         inputs: PlanInputs,
         policies: Sequence[Policy] = (),
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
         """Plan every target of one deployment."""
-        prepared = await self.prepare(workspace, request, inputs)
+        prepared = await self.prepare(workspace_slug, request, inputs)
         await self.introduce_peers([prepared])
         return await self.run_prepared(prepared, policies, on_progress)
 
     async def prepare(
-        self, workspace: str, request: PlanRequest, inputs: PlanInputs
+        self, workspace_slug: str, request: PlanRequest, inputs: PlanInputs
     ) -> PreparedPlan:
         """Create a plan and build its targets. An invalid selector gives a failed plan."""
-        submission = Submission(make_workspace_id(workspace), inputs.deployment.id, request)
+        submission = Submission(make_workspace_id(workspace_slug), inputs.deployment.id, request)
         plan = make_plan(submission, PlanId(new_id()), self.clock.now(), self.limits)
-        return await self.prepare_within(plan, workspace, inputs)
+        return await self.prepare_within(plan, workspace_slug, inputs)
 
-    async def prepare_within(self, plan: Plan, workspace: str, inputs: PlanInputs) -> PreparedPlan:
+    async def prepare_within(
+        self, plan: Plan, workspace_slug: str, inputs: PlanInputs
+    ) -> PreparedPlan:
         """Build targets for an existing plan, with that plan's id, request and deadline."""
         try:
             targets = await build_targets(plan, inputs, self.agents, self.selectors)
         except InvalidRequest as error:
             failed_plan = plan.fail(PlanReason.INTERNAL, self.clock.now(), error.message)
-            return PreparedPlan(workspace, inputs, failed_plan)
-        return PreparedPlan(workspace, inputs, plan, targets)
+            return PreparedPlan(workspace_slug, inputs, failed_plan)
+        return PreparedPlan(workspace_slug, inputs, plan, targets)
 
     async def introduce_peers(
         self, plans: Sequence[PreparedPlan], unselected: Sequence[PlanInputs] = ()
@@ -158,7 +160,7 @@ class PlanRunner:
         if not agents_with_peers:
             return
 
-        prepare = partial(self.prepare, plans[0].workspace, plans[0].plan.request)
+        prepare = partial(self.prepare, plans[0].workspace_slug, plans[0].plan.request)
         for unselected_plan in await asyncio.gather(*map(prepare, unselected)):
             contexts += unselected_plan.list_contexts()
         for agent in agents_with_peers:
@@ -171,12 +173,11 @@ class PlanRunner:
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
         """Run the agents and the rules of a prepared plan."""
-        workspace = prepared.workspace
         plan = prepared.plan
         deployment = prepared.inputs.deployment
         slug_and_name = (deployment.slug, deployment.name)
         if plan.status is PlanStatus.FAILED:
-            return FinishedPlan(make_report(plan, workspace, slug_and_name, ()))
+            return FinishedPlan(make_report(plan, prepared.workspace_slug, slug_and_name, ()))
 
         targets = await apply_policies(self.selectors, policies, prepared.targets)
         plan = replace(plan, fanned_out_at=self.clock.now())
@@ -189,7 +190,8 @@ class PlanRunner:
         target_states = await run.run_targets(targets)
 
         plan = plan.complete(self.clock.now())
-        report = make_report(plan, workspace, slug_and_name, aggregate_targets(target_states))
+        rollups = aggregate_targets(target_states)
+        report = make_report(plan, prepared.workspace_slug, slug_and_name, rollups)
         return FinishedPlan(report, saved.invocations, saved.results)
 
     async def sweep(self, specs: Sequence[AgentSpec]) -> None:
@@ -198,8 +200,6 @@ class PlanRunner:
 
 
 class _Progress:
-    """Counts finished invocations for a `ProgressCallback`."""
-
     def __init__(self, callback: ProgressCallback | None, total: int, clock: Clock) -> None:
         self._callback = callback
         self._total = total

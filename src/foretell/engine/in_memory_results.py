@@ -1,8 +1,8 @@
 """Hold the results of an in-memory plan, in the form in which a server's database returns them.
 
-An *invocation* is one agent planning one *target*, such as a cluster. The agent can return separate
-results for each *application* in the cluster, such as an Argo CD Application. Each application
-then appears in the report as a target of its own, with the cluster as its parent.
+An *invocation* is one agent planning one *target*, such as `apps` on the cluster `prod-eu`. It can
+return separate results for each *application* there, such as an Argo CD Application. Each of those
+appears in the report as a target of its own, with the cluster as its parent.
 
 Unmasked values are dropped here: only the policy rules may see them (ADR 16).
 """
@@ -58,7 +58,7 @@ class InMemoryResults:
             target_id = application.make_target_id(invocation.target_id)
             child = replace(invocation, id=InvocationId(new_id()), target_id=target_id)
             state = self._save_done(child, application.done, application.verdicts)
-            # `application.done` still has the unmasked values.
+            # Keep the application without its `done`, which still has the unmasked values.
             application_states.append((replace(application, done=Done(())), state))
 
         state = self._save_done(invocation, evaluation.response, evaluation.verdicts)

@@ -131,6 +131,10 @@ class PlanRequest:
     plans_all: bool = False
 
     @property
+    def is_from_webhook(self) -> bool:
+        return bool(self.webhook.pull_request_key)
+
+    @property
     def has_selectors(self) -> bool:
         """Whether the plan may leave out some of the deployment's targets."""
         return bool(self.environment_selector or self.resource_selector)

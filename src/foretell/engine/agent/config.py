@@ -104,7 +104,8 @@ class ConfigReader(Generic[M]):
         async def render_probe(probe: Side) -> JsonObject:
             return dict((await self._render(probe, tools, workspace_id)).value)
 
-        # On a server, a request must not choose URLs or credentials.
+        # On a server, a request must not choose URLs or credentials. They must stay the same in a
+        # *probe*, a second render with a random version.
         resolved = await self._render(side, tools, workspace_id)
         restricted_keys = self.connection_keys.difference(self._version_keys)
         url_keys = {key for key in restricted_keys if "://" in str(resolved.value.get(key))}
@@ -128,10 +129,7 @@ class ConfigReader(Generic[M]):
         return replace(resolved, secrets=resolved.secrets | credentials)
 
     def read(self, config: JsonObject) -> M:
-        """Parse a rendered config into the pydantic model.
-
-        Raises AgentRejected if it's invalid. The message lists the invalid keys, without values.
-        """
+        """Parse a rendered config. Raises AgentRejected, which lists invalid keys but no values."""
         try:
             return self.model.model_validate(dict(config))
         except ValidationError as error:
@@ -143,7 +141,7 @@ class ConfigReader(Generic[M]):
 
 
 def _drop_unset_sources(side: Side, tools: AgentTools) -> Side:
-    """Drop the entries of `allowedSources` whose secret is missing.
+    """Drop the `allowedSources` (URLs that renders may download from) whose secret is missing.
 
     A fork's pipeline gets no secrets. That shouldn't fail the many plans that need no such source.
     """
@@ -189,7 +187,6 @@ def _find_plaintext_secrets(
 
 
 def _is_in_template_or_reference(config: Any, path: Sequence[str | int]) -> bool:
-    """Return whether the value at the path, or an enclosing map, is a template or a reference."""
     for step in path:
         if isinstance(config, Mapping) and read_secret_reference(config) is not None:
             return True

@@ -22,7 +22,7 @@ from foretell.engine.agent.placeholders import (
     OutputPlaceholders,
     Placeholders,
 )
-from foretell.engine.agent.protected_fields import UNKNOWN_VERSION, get_trusted_variables
+from foretell.engine.agent.protected_fields import get_trusted_variables, is_probe
 from foretell.errors import AgentRejected
 from foretell.inventory.secrets import ResolvedValue
 from foretell.model.config_merge import merge_config
@@ -88,8 +88,8 @@ async def _render_keys(
     if not config:
         return {}
 
-    # `check_protected_fields` needs a random version, which `template_child.render` makes of None.
-    version = None if side.version is UNKNOWN_VERSION else side.version.to_dict()
+    # A *probe* tests whether a field depends on the version. Templates get a random one for None.
+    version = None if is_probe(side) else side.version.to_dict()
     templates = tools.templates
     all_variables = _make_variables(side, version, side.variables, placeholders)
     if tools.settings.is_local:
@@ -109,7 +109,7 @@ async def _render_keys(
     try:
         restricted = await templates.render(restricted_config, safe_variables)
     except AgentRejected as error:
-        # If this raises too, the template itself is invalid, and the advice below would mislead.
+        # Retry with all variables, so that a template that is simply invalid raises its own error.
         await templates.render(restricted_config, all_variables)
         raise AgentRejected(
             f"{error.message}. On a server, this template can use only the inventory's values "

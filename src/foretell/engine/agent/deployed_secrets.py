@@ -18,10 +18,10 @@ from typing import Any
 
 from foretell.inventory.secrets import MaskedSecret
 
-_MIN_SECRET_LENGTH = 6
+_MIN_SECRET_LENGTH = 6  # a shorter secret is masked only in a field that should contain it
 _ROTATED_SECRET_PLACEHOLDER = b64encode(b"an older secret, unknown").decode()
 _DISTINCTIVE_SECRET = re.compile(r"(?=.*[^A-Za-z])(?=.*\D).{8,}", re.DOTALL)
-"""At least 8 characters that aren't all letters or all digits."""
+"""At least 8 characters that aren't all letters or all digits, so a match is no coincidence."""
 
 
 def mask_deployed_secrets(
@@ -48,6 +48,7 @@ def mask_deployed_secrets(
 
     if isinstance(deployed, str):
         proposed_text = proposed if isinstance(proposed, str) else ""
+        # Current secrets go first: the second pass treats a missing placeholder as a rotation.
         text = _mask_known_secrets(deployed, proposed_text, placeholders)
         return _mask_rotated_secrets(text, proposed_text, placeholders)
     return deployed
@@ -129,7 +130,8 @@ class _SecretLines:
         present = self._find_placeholders(line)
         alternatives = [expected for prefix in prefixes for expected in self._expected[prefix]]
         is_complete = any(expected <= present for expected in alternatives)
-        # `db://USER:hunter-1@a` is complete for `db://USER@b`, but not for `db://USER:PASSWORD@a`.
+        # If in doubt, mask: `db://USER:hunter-1@a` has all placeholders of the proposed line
+        # `db://USER@b`, but may be the old version of another one, `db://USER:PASSWORD@a`.
         may_lack_one = any(present < expected for expected in alternatives)
         return None if is_complete and not may_lack_one else min(prefixes, key=len)
 

@@ -107,7 +107,7 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
         ) from None
     except RendererError as error:
         raise RendererError(prefix + error.message, reason=error.reason) from None
-    except ForetellError as error:
+    except ForetellError as error:  # must follow its two subclasses above
         reason = error.reason if isinstance(error, AgentError) else None
         message = prefix + Secrets(values=secrets).mask_text(str(error))
         error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected

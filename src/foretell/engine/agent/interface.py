@@ -1,8 +1,8 @@
 """The interface of agents, and the tools and settings that they get.
 
-An agent plans one *target*, which is a deployment on one resource, such as the chart `api` on the
-cluster `eu`. That job is an *invocation*. The engine calls `plan` again for as long as it returns
-`Pending`, for example while a remote Terraform run is in progress.
+A *deployment* is an application or Terraform module, and a *target* is one deployment on one
+cluster or Terraform workspace, such as `web` on `prod-eu`. One agent planning one target is an
+*invocation*. The engine calls `plan` again for as long as it returns `Pending`.
 
 An agent's config comes from a trusted inventory (`foretell.yaml`). The `*_keys` attributes limit
 which keys less trusted parties can set: API callers, and the authors of pull requests (ADR 30).

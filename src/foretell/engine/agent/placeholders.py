@@ -25,7 +25,7 @@ from foretell.model.secret_reference import PLACEHOLDER, read_secret_reference
 from foretell.text.nested import map_strings
 
 _CONNECTION_MARKER = "secret"
-_HASH_DIGITS = 24
+_HASH_DIGITS = 24  # a multiple of 3, so that the base64 has no `=` padding
 _WILDCARD = re.compile(r"[#?]")
 _MIN_WILDCARDS = 8
 
@@ -64,9 +64,8 @@ class Placeholders(ABC):
         return self._placeholder_by_reference[cache_key]
 
     def _register_secret(self, secret: str, pattern: str) -> str:
-        """Return the secret's placeholder, and add it to `secret_by_placeholder`."""
         placeholder = self._format(digest_with_key("placeholder", self._key, secret), pattern)
-        # A second render with this one reveals the values derived from the secret, like checksums.
+        # Values derived from a secret, such as checksums, are found by rendering with `other` too.
         other = self._format(digest_with_key("other-placeholder", self._key, secret), pattern)
         self.secret_by_placeholder[placeholder] = MaskedSecret(secret, other)
         return placeholder
@@ -79,7 +78,7 @@ class Placeholders(ABC):
 class OutputPlaceholders(Placeholders):
     """Placeholders that stay in the rendered text.
 
-    They are the same in the old and the new render, and different in each workspace.
+    They are the same in the old and the new render, and different in each workspace (tenant).
     """
 
     def __init__(self, secrets: SecretResolver, key: bytes, workspace_id: WorkspaceId) -> None:

@@ -14,8 +14,7 @@ from foretell.errors import AgentRejected
 from foretell.model.context import Side, Version
 from foretell.model.plan import JsonObject
 
-UNKNOWN_VERSION: Final = Version("")
-"""A sentinel: templates see a random string in every field of this version."""
+_PROBE_VERSION: Final = Version("")
 _REQUEST_VARIABLES: Final = re.compile(r"\b(?:version|release|variables)\b")
 _REF_QUERY: Final = "?ref="
 """In a repository URL, the text after this is the revision, which a request may choose."""
@@ -40,7 +39,7 @@ async def check_protected_fields(
 
     probe_side = replace(
         side,
-        version=UNKNOWN_VERSION,
+        version=_PROBE_VERSION,
         variables=get_trusted_variables(side),
         agent_config=templates,
         request_config=_select_fields(side.request_config, fields),
@@ -62,6 +61,11 @@ async def check_protected_fields(
             f"{path}: on a server, this value can't depend on a request's version or on recorded "
             "variables: write the value into the inventory"
         )
+
+
+def is_probe(side: Side) -> bool:
+    """Return whether templates must get a random string for every field of the side's version."""
+    return side.version is _PROBE_VERSION  # `==` would also match a real version without a tag
 
 
 def get_trusted_variables(side: Side) -> JsonObject:

@@ -1,7 +1,7 @@
 """On a server: fetch a pull request's repository, and limit what its own inventory can configure.
 
-The server's own inventory, that of the *workspace*, is trusted. But anybody who can push a branch
-can edit a repository's `foretell.yaml`, so that inventory gets no URL, secret or tool.
+A *workspace* is a tenant of the server, and its inventory is trusted. But anybody who can push a
+branch can edit a repository's `foretell.yaml`, so that inventory gets no URL, secret or tool.
 """
 
 from collections.abc import Collection
@@ -72,7 +72,7 @@ def restrict_context(
     current = context.current and _restrict_side(context.current, allowed_keys, settings)
     proposed = context.proposed and _restrict_side(context.proposed, allowed_keys, settings)
 
-    # The repository can add to these three lists. Only the workspace can unmask names.
+    # The workspace's diff settings apply. The repository can only add to these three lists.
     trusted = workspace_deployment.plan.compare
     compare = replace(
         trusted,

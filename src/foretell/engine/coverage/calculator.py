@@ -1,7 +1,7 @@
 """Decide for each changed file which targets read it, or why none does.
 
 "No changes" is only true if the plans have read every changed file that gets deployed. For example,
-if the only target (a deployment on one cluster) renders `charts/api` with `values-prod.yaml`:
+if the only target (one application on one cluster) renders `charts/api` with `values-prod.yaml`:
 
     charts/api/values-prod.yaml   PLANNED        the target reads it
     charts/api/values-new.yaml    NOT_COVERED    looks like deployment input, but nothing reads it
@@ -76,6 +76,11 @@ class CoverageCalculator:
         return tuple(self._compute_for_file(path, encrypted_files) for path in sorted(paths))
 
     def _compute_for_file(self, path: str, encrypted_files: Mapping[str, str]) -> ChangedFile:
+        """Return the first coverage that applies. A *reader* is a target that reads the file.
+
+        Keep PLANNED before NO_INPUT: a reported read outranks a guess from the file's name. A new
+        reason to accept an unread file goes just before the final return.
+        """
         input_type = classify_file(path, self._files)
         readers = self._readers.find_tracked(path, input_type)
 
@@ -153,6 +158,5 @@ class CoverageCalculator:
 
 
 def _list_planned_targets(readers: Sequence[TargetReader]) -> tuple[TargetId, ...]:
-    """Return the readers' targets, except those that are turned off or not supported."""
     planned = (reader for reader in readers if reader.agent.status is not Status.UNSUPPORTED)
     return tuple(dict.fromkeys(reader.target.id for reader in planned))

@@ -16,7 +16,7 @@ _MAX_BYTES = 4 * 1024**2
 _REFERRING_FILE = re.compile(
     r"(?!docs?/).*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue|sh)|Makefile)"
 )
-"""The files that `is_referenced` searches for paths."""
+"""The files that can refer to a deployed path: configs and scripts outside `doc/` and `docs/`."""
 _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
 
@@ -92,7 +92,7 @@ def _leads_into(word: str, directory: str, path: str) -> bool:
     # Strip the slash that remains from `file://` or `${path.module}/`.
     relative = word.lstrip("/")
     if relative.startswith("*"):
-        return False  # more likely a rule of RBAC, a host name or a filter
+        return False  # a leading `*` is rarely a path: `verbs: ["*"]`, `*.example.com`
 
     names = path.split("/")
     for candidate in (relative, posixpath.join(directory, relative)):

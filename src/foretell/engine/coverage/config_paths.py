@@ -1,4 +1,4 @@
-"""Estimate the files that a deployment reads from the paths in its agent's config.
+"""Estimate the files that a deployment (an application or Terraform module) reads from its config.
 
 This is the fallback if an agent (`helm`, `terraform`, a plug-in) hasn't reported the files that it
 read. Templates aren't rendered: a plain variable is looked up, and any other expression becomes a
@@ -26,6 +26,9 @@ from foretell.model.plan import JsonObject
 from foretell.text.nested import find_strings, get_field, map_strings
 from foretell.text.paths import list_parents
 
+_ROOT = ""
+_WILDCARD = "*"
+_THIS_REPOSITORY_URL = "."
 _TERRAFORM_AGENTS = ("terraform", "terraform-cloud", "tfe")
 _PATH_KEYS = ("chart", "path", "valuesFiles", "helm.valuesFiles", "repository.path")
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
@@ -38,13 +41,13 @@ _MODULE_FILE = re.compile(
 _LOCAL_MODULE = re.compile(r'\bsource"?[ \t]*[=:][ \t]*"(\.\.?/[^"]*)"')
 """Matches `source = "../modules/disk"`."""
 _FILE_CALL = re.compile(r'file\w{0,20}\(\s{0,80}"(?:\$\{(path\.\w+)\}/)?([^"$]+)"')
-"""Matches `file("a.txt")` and `templatefile("${path.module}/a.tftpl", ...)`."""
+"""Matches `file("a")` and `templatefile("${path.module}/a")`. The bounds limit backtracking."""
 _MAX_MODULES = 200
 
 
 @dataclass(slots=True)
 class ConfigPaths:
-    """The files and directories that a config names. The repository's root is "".
+    """The files and directories that a config names, relative to the repository.
 
     Attributes:
         guessed: Globs with a `*` for an unknown value, and paths that may be in another repository.
@@ -57,13 +60,13 @@ class ConfigPaths:
         """Add each text as a path. One with a wildcard is never certain."""
         for text in filter(None, texts):
             path = _join(text)
-            if is_certain and "*" not in path:
+            if is_certain and _WILDCARD not in path:
                 self.certain.add(path)
                 continue
 
             # A glob such as `*/*` would match unrelated files.
             has_literal_name = bool(path.strip("*/-_.:"))
-            if has_literal_name or path == "":
+            if has_literal_name or path == _ROOT:
                 self.guessed.add(path)
 
     def contains(self, path: str) -> bool:
@@ -87,8 +90,7 @@ def find_config_paths(
 ) -> ConfigPaths:
     """Return the paths that a deployment's config names for one agent.
 
-    Args:
-        destination: Provides the template variables. If it's unknown, they become wildcards.
+    Without a `destination`, templates that use the environment or resource become wildcards.
     """
     variables = _make_variables(deployment, destination)
     config = _substitute(merge_config(agent.config, deployment.job_agent_config), variables)
@@ -118,7 +120,7 @@ def _find_generic_paths(config: JsonObject) -> ConfigPaths:
     texts = list(find_strings(config))
     # `path: .` and `chart: .` cover all files, but `url: .` only identifies the repository.
     if "." not in (config.get("path"), config.get("chart")):
-        texts = [text for text in texts if _join(text) != ""]
+        texts = [text for text in texts if _join(text) != _ROOT]
 
     paths = ConfigPaths()
     is_this_repository = "repoURL" not in config
@@ -132,12 +134,12 @@ def _find_terraform_paths(
 ) -> ConfigPaths:
     """List individual files: a module's directory may also have an unused `staging.tfvars`."""
     root_module = _join(str(repository.get("path", "")))
-    is_this_repository = repository.get("url") == "."
+    is_this_repository = repository.get("url") == _THIS_REPOSITORY_URL
 
     paths = ConfigPaths()
     paths.add(_list_var_files(config, root_module), is_certain=is_this_repository)
     paths.add(_list_module_files(root_module, files), is_certain=is_this_repository)
-    if "*" in root_module:  # its files can't be listed
+    if _WILDCARD in root_module:  # its files can't be listed
         paths.add([root_module], is_certain=False)
     return paths
 
@@ -191,7 +193,7 @@ def _substitute(config: JsonObject, variables: JsonObject) -> JsonObject:
 
     def look_up(expression: str) -> object:
         value = get_field(variables, *expression.strip().removeprefix(".").split("."))
-        return "*" if value is None else value
+        return _WILDCARD if value is None else value
 
     def substitute_text(text: str) -> object:
         if match := _EXPRESSION.fullmatch(text):
@@ -203,6 +205,5 @@ def _substitute(config: JsonObject, variables: JsonObject) -> JsonObject:
 
 
 def _join(*parts: str) -> str:
-    """Return a normalized path from the repository's root, which is ""."""
     path = posixpath.normpath(posixpath.join(*parts)).lstrip("/")
-    return "" if path == "." else path
+    return _ROOT if path == "." else path

@@ -96,7 +96,11 @@ _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|sc
 
 
 def classify_file(path: str, files: ComparedFiles) -> FileType | None:
-    """Return the type of a file, or None if it isn't deployment input."""
+    """Return the type of a file, or None if it isn't deployment input.
+
+    The first rule that applies wins, so exclusions come first: `tests/main.tf` isn't Terraform.
+    Add a name to ignore to `_NO_INPUT_NAME` (in any order), and a new tool to `_TOOL_FILES`.
+    """
     if _is_never_input(path, files):
         return None
 
@@ -195,7 +199,7 @@ def _is_settings_dotfile(path: str) -> bool:
 
     stem, extension = match.groups("")
     if extension in ("yaml", "yml") and directory == "":
-        return not stem.startswith("argocd-source")
+        return not stem.startswith("argocd-source")  # Argo CD's parameter overrides
     # YAML in a subdirectory, such as `hosts/nas/.stacks.yaml`, may configure a deployment.
     return not extension.startswith(("yaml", "yml")) and not stem.startswith("helmignore")
 
@@ -215,7 +219,8 @@ _TOOL_FILES = tuple(
         (InputType.OTHER_TOOL, r"Pulumi.*\.ya?ml|cdk\.json|cdktf\.json|cdk8s\.yaml"),
     )
 )
-"""The files of each tool. They also mark a directory as one that the tool reads."""
+"""The files that identify a tool and its directories. The first match wins, which matters only
+where patterns overlap: `terragrunt.hcl` and `.terraform.lock.hcl` must precede `*.hcl`."""
 
 
 def _classify_name(name: str, files: ComparedFiles) -> FileType | None:
@@ -249,7 +254,7 @@ _METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
 
 
 def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | None:
-    """Classify a file that belongs to no tool, by its content or by a conventional name."""
+    """Classify a file of no known tool by name or content. `apiVersion` outranks `.yaml`."""
     name = posixpath.basename(path)
     if _ENV_FILE.fullmatch(name):
         return InputType.ENV

@@ -53,8 +53,7 @@ def locate_findings(
 ) -> tuple[ChangedFile, ...]:
     """Return the files with their `finding_lines` and `causes`.
 
-    Args:
-        targets: The planned clusters and applications, each with its changes and findings.
+    A `TargetRollup` has the changes and findings of one target, such as `web` on `prod-eu`.
     """
     targets = list(targets)
     diffs = {file.path: _FileDiff(file.path, base, head) for file in files}
@@ -93,7 +92,7 @@ class _FileDiff:
 
     def find_field_line(self, finding: Finding) -> int | None:
         """Return the line of a finding's field, if the file defines its object."""
-        # The object is `Kind/name` or `Kind/namespace/name`.
+        # A finding stores only the title from `format_object_title`: `Kind/[namespace/]name`.
         kind = finding.object.partition("/")[0]
         name = finding.object.rpartition("/")[2]
         return self._manifest_lines.find(kind, name, _split_field(finding.field))
@@ -217,11 +216,13 @@ def _list_related_fields(finding: Finding, rollup: TargetRollup) -> Iterator[Fie
     quoted = set(finding.message.split("`")[1::2])  # the texts between backticks
     keys = _split_field(finding.field)
     for change in rollup.resources:
-        has_field = change.title == finding.object and bool(keys)
+        is_same_object = change.title == finding.object
         for field in change.fields:
             values = (field.old, field.new)
             is_quoted = any(isinstance(value, str) and value in quoted for value in values)
-            if is_quoted or (has_field and _split_field(field.path)[: len(keys)] == keys):
+            if is_quoted or (
+                is_same_object and keys and _split_field(field.path)[: len(keys)] == keys
+            ):
                 yield field
 
 

@@ -1,7 +1,7 @@
 """Find the targets that read a changed file.
 
-A target is a deployment on one resource, such as `api` on the cluster `eu`. Agents such as `helm`
-or `terraform` plan it, and each agent of each target is a *reader*:
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+the cluster `prod-eu`. Each agent that plans a target, such as `helm`, is a *reader*:
 
 - A *tracked* reader has reported the changed files that it read. That list is authoritative.
 - An *untracked* reader has no such list, for example because it failed. Its files are estimated
@@ -127,7 +127,6 @@ class ReaderIndex:
             self._untracked.append(reader)
 
     def find_tracked(self, path: str, input_type: FileType | None) -> list[TargetReader]:
-        """Return the readers that have reported reading the file."""
         readers = self._tracked_by_path[path]
         if input_type is InputType.KUSTOMIZE:
             # The list of a failed helmfile is only a guess. It must not hide that a new
@@ -136,7 +135,6 @@ class ReaderIndex:
         return list(readers)
 
     def find_untracked(self, path: str) -> list[TargetReader]:
-        """Return the untracked readers whose config names the file."""
         return [reader for reader in self._untracked if reader.config_covers(path)]
 
     def list_crashed(self) -> list[TargetReader]:

@@ -34,7 +34,7 @@ from foretell.model.result import Done, Kind, KindResult
 from foretell.model.state import CRASH_REASONS
 from foretell.reasons import Reason
 
-_NOT_RENDERED = KindResult(Kind("manifest"), "", "", has_changes=None)
+_NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
 
 
 def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> Done | FinalStatus:
@@ -65,6 +65,7 @@ def _must_keep_failure(
     response: Done | FinalStatus, assumption: Assumption, context: DispatchContext
 ) -> bool:
     """Return whether the response is a failure that the assumption doesn't excuse."""
+    # Under mandatory rules, the error of a directory without a deployer stays an error (ADR 41).
     is_strict = assumption.kind is AssumptionKind.NO_DEPLOYER and context.has_mandatory_rules
     if isinstance(response, Done):
         return is_strict and bool(response.failure)
@@ -133,7 +134,8 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     errors = describe_diagnostics(
         diagnostic for diagnostic in done.diagnostics if diagnostic.is_certain
     )
-    findings = [Finding(severity, Check.RENDER_ERROR.value, "", "", error) for error in errors]
+    check = Check.RENDER_ERROR.value
+    findings = [Finding(severity, check, object="", field="", message=text) for text in errors]
 
     first, *others = done.results  # `invoke` rejects an outcome without results
     first = replace(first, findings=sort_findings((*first.findings, *findings)))

@@ -44,7 +44,7 @@ async def find_target_branch(forge: Forge | None, request: PlanRequest) -> Targe
         return None
 
     # Only a webhook plans the result of the merge. An API request gets the commit that it names.
-    return replace(branch, plans_merge=bool(webhook.pull_request_key))
+    return replace(branch, plans_merge=request.is_from_webhook)
 
 
 async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
@@ -73,6 +73,7 @@ def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
 def _fill_in_baseline(
     compared: ComparedRevisions, context: DispatchContext, agent: Agent
 ) -> ComparedRevisions:
+    # This case must come first: Terraform compares with live objects even if the plan has a base.
     if agent.detects_drift:
         return replace(compared, baseline=Baseline.LIVE, version="")
     if context.base:
@@ -108,8 +109,8 @@ def _explain_unrelated_changes(
         )
         notes.append(Diagnostic(Reason.BEHIND, detail))
 
-    up_to_date = (newest_planned, branch.tip, compared.proposed_commit)
-    is_outdated = bool(compared.current_commit) and compared.current_commit not in up_to_date
+    recent_commits = (newest_planned, branch.tip, compared.proposed_commit)
+    is_outdated = bool(compared.current_commit) and compared.current_commit not in recent_commits
     if compared.baseline is Baseline.DEPLOYED and is_outdated:
         detail = (
             f"the deployed version {abbreviate_hashes(compared.version)} isn't the newest commit "

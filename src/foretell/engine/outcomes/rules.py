@@ -42,7 +42,7 @@ _MAX_CONCURRENT_EVALUATIONS = 4
 
 @dataclass(frozen=True, slots=True)
 class PolicyGate:
-    """Evaluates policies on the results for one target, such as a cluster or a Terraform stack.
+    """Evaluates policies on the results for one target, such as `web` on the cluster `prod-eu`.
 
     Attributes:
         validator: The rule engine, usually OPA.
@@ -112,7 +112,7 @@ class PolicyGate:
         if final.status is Status.ERRORED:
             return ()  # the error already fails the check
         if context.mode is ComparisonMode.VERSIONS:
-            return ()  # without two revisions to compare, nothing shows that it's affected
+            return ()  # only a comparison of two git revisions shows that the target is affected
 
         rules_per_identity = await select_rules(self.selectors, policies, _list_identities(context))
         return make_skipped_verdicts(rules_per_identity)
@@ -145,9 +145,9 @@ class PolicyGate:
 async def evaluate_rules(
     validator: Validator, rules: Sequence[Rule], policy_input: JsonObject
 ) -> tuple[Verdict, ...]:
-    """Return an unmasked verdict for each rule, in order. Rules with an `error` aren't evaluated.
+    """Return an unmasked verdict for each rule, in order.
 
-    Errors of the rule engine propagate.
+    A rule that already has an `error` isn't evaluated. Errors of the rule engine propagate.
     """
     valid_rules = [rule for rule in rules if not rule.error]
     verdicts = tuple(await validator.evaluate(valid_rules, policy_input)) if valid_rules else ()

@@ -8,6 +8,7 @@ main, then every pull request shows main's changes, even one that only edits the
 So for the webhook's plans, the agent also compares the pull request with its target branch. If the
 two are provably equal for a cluster or application, it's *exempt*: it keeps its diff, but none of
 its rules, findings or errors block the check. Without a proof, it's evaluated as usual.
+Below, `vs_deployed` and `vs_branch` are the outcomes of these two comparisons.
 """
 
 import asyncio
@@ -46,7 +47,7 @@ async def exempt_undeployed_changes(
 
     # The plan has failed, which isn't the pull request's fault if it changes nothing here.
     if all(map(_is_unchanged, _list_outcomes(vs_branch))):
-        unknown = KindResult(UNRENDERED, "", "", has_changes=None)
+        unknown = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
         return _exempt(Done((unknown,), failure=response.message))
     return response
 
@@ -59,7 +60,8 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
     if isinstance(response, FinalStatus):
         return response.status is Status.ERRORED and response.reason != PlanReason.INTERNAL
 
-    # A config that follows the target branch has equal inputs now, but not after the merge.
+    # Never exempt a config that renders the target branch itself (`revision: main`), even with
+    # policies. It looks unchanged now, but gets the pull request's changes after the merge.
     if is_same_commit(response.compared.proposed_commit, branch.tip):
         return False
     # A rule can also deny objects that don't change.
@@ -90,7 +92,7 @@ def _make_branch_context(context: DispatchContext) -> DispatchContext:
     side = context.side
 
     metadata = {**side.version.metadata, "git/sha": branch.merge_base, "git/branch": branch.name}
-    # Otherwise, a revision such as `refs/pull/NUMBER/head` would be compared with itself.
+    # Drop the number, or a template such as `refs/pull/NUMBER/head` selects the head on both sides.
     metadata.pop("github/pull-request", None)
 
     version = replace(side.version, tag=branch.merge_base, metadata=metadata)

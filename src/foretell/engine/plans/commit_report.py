@@ -1,7 +1,8 @@
 """Combine the plans of a pull request's head commit into the report for one comment and check.
 
-The webhook starts one plan for each deployment, such as `web` and `database`. They are submitted
-one by one, so `web` can finish before the plan of `database` exists. The check must not pass then.
+The webhook starts one `Plan` (a job) for each deployment, an application or Terraform module. Its
+result is a `PlanReport`, and a `CommitReport` lists several of those in `plans`. Plans are
+submitted one by one, so `web` can finish before `database` has a plan. The check must then wait.
 """
 
 from collections.abc import Callable, Sequence
@@ -41,17 +42,19 @@ async def load_head_report(
     if not plans:
         return None
 
-    commits = []
+    parts: list[CommitReport] = []
     has_noteworthy_plan = False
     for head_plan in plans:
-        if stored := await tx.get_report(head_plan.id):
-            stored = replace(stored, url=make_url(stored), github=None, push=None)
-            commit = await load_commit_report(tx, head_plan, stored)
-            commits.append(commit)
-            has_noteworthy_plan = has_noteworthy_plan or _is_noteworthy(head_plan, commit)
+        if plan_report := await tx.get_report(head_plan.id):
+            # Drop the details for a plan's own comment: its commit (`github`), which the merged
+            # report names once, and its differences from the previous `push`.
+            plan_report = replace(plan_report, url=make_url(plan_report), github=None, push=None)
+            part = await load_commit_report(tx, head_plan, plan_report)
+            parts.append(part)
+            has_noteworthy_plan = has_noteworthy_plan or _is_noteworthy(head_plan, part)
 
     all_submitted = await _has_all_plans(tx, plan, plans)
-    merged = _merge_reports(plan.request, commits, all_submitted=all_submitted)
+    merged = _merge_reports(plan.request, parts, all_submitted=all_submitted)
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
@@ -60,30 +63,32 @@ async def load_head_report(
 
 
 def _merge_reports(
-    request: PlanRequest, commits: Sequence[CommitReport], *, all_submitted: bool
+    request: PlanRequest, parts: Sequence[CommitReport], *, all_submitted: bool
 ) -> CommitReport:
-    """Combine the reports. Rates the risk if they are finished, and list the changed files."""
-    reports = [report for commit in commits for report in commit.plans]
+    """Merge the parts. The risk is rated if all have finished, and one lists the changed files."""
+    plan_reports = [plan_report for part in parts for plan_report in part.plans]
     merged = CommitReport(
         tag=request.tag,
-        plans=tuple(sorted(reports, key=lambda report: report.deployment_slug)),
-        files=tuple(file for commit in commits for file in commit.files),
-        ambiguities=tuple(text for commit in commits for text in commit.ambiguities),
+        plans=tuple(sorted(plan_reports, key=lambda report: report.deployment_slug)),
+        files=tuple(file for part in parts for file in part.files),
+        ambiguities=tuple(text for part in parts for text in part.ambiguities),
         github=request.github,
-        inventory_changes=tuple(text for commit in commits for text in commit.inventory_changes),
-        suggestions=next((commit.suggestions for commit in commits if commit.suggestions), None),
+        inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
+        suggestions=next((part.suggestions for part in parts if part.suggestions), None),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
     )
-    if merged.is_computing or not any(commit.lists_files for commit in commits):
+    if merged.is_computing or not any(part.lists_files for part in parts):
         return merged
-    return replace(merged, risk=assess_risk(replace(merged, is_whole=all_submitted)))
+    # While plans are missing, `is_whole=False` keeps the risk at "unknown" or worse.
+    merged = replace(merged, is_whole=all_submitted)
+    return replace(merged, risk=assess_risk(merged))
 
 
 async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
-    ref = newest.request.github
+    head = newest.request.github
     state = await tx.get_pull_request_state(newest.request.webhook.pull_request_key)
     # The `pull_request` step saves `planned_sha` only after it has submitted every plan.
-    if state is None or ref is None or state.planned_sha != ref.sha:
+    if state is None or head is None or state.planned_sha != head.sha:
         return False
 
     # If the pull request was retargeted, plans against its previous base branch don't count.
@@ -95,7 +100,7 @@ async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
     return planned_ids.issuperset(state.planned_deployments)
 
 
-def _is_noteworthy(plan: Plan, commit: CommitReport) -> bool:
+def _is_noteworthy(plan: Plan, part: CommitReport) -> bool:
     """Return whether a deployment merits a comment. The plan of a whole repository has several."""
     webhook = plan.request.webhook
     return any(
@@ -103,5 +108,5 @@ def _is_noteworthy(plan: Plan, commit: CommitReport) -> bool:
         or needs_comment(
             report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
         )
-        for report in commit.plans
+        for report in part.plans
     )

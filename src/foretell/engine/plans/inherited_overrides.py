@@ -1,8 +1,8 @@
 """Keep a pull request's overrides for as long as the overridden change stays the same.
 
 An *override* is a person's decision to accept a change that a policy rule denied on a target, such
-as a cluster. Each push gets a new plan, even if it only rewords a commit, and so does each *merge
-group*, a commit of GitHub's merge queue. The new plan inherits an override if two digests match:
+as `web` on `prod-eu`. Each push gets a new plan, and so does each *merge group*, a commit of
+GitHub's merge queue. The new plan inherits an override if two digests match:
 
 - The *denial digest* covers what the person saw: the target branch, the target, its diffs, the
   version of the rule and its messages.
@@ -34,7 +34,7 @@ async def save_override_scope(
     tx: Tx, plan: Plan, record: OverrideRecord, targets: Sequence[TargetRollup]
 ) -> None:
     """Record which denials a new override covers, if the webhook started the plan."""
-    if not plan.request.webhook.pull_request_key:
+    if not plan.request.is_from_webhook:
         return
 
     override = record.plan_override
@@ -49,7 +49,7 @@ async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
     """Apply the matching overrides of earlier plans. Return whether there are any."""
     webhook = plan.request.webhook
     is_blocked = report.summary and report.summary.blocking
-    if not webhook.pull_request_key or not is_blocked:
+    if not plan.request.is_from_webhook or not is_blocked:
         return False
 
     earlier_by_digest = defaultdict[str, list[OverriddenDenial]](list)

@@ -1,12 +1,12 @@
 """Find the deployments that use a git repository, and the workspace that it belongs to.
 
-A workspace is a tenant. Only one workspace may plan a repository's pull requests, and write
-comments and checks there. Its *inventory* lists its deployments, and the *agents* that plan them,
-such as Argo CD. A deployment can refer to `acme/shop` in three ways:
+A *workspace* is a tenant of the server. Only one may plan and comment on a repository's pull
+requests. Its *inventory* lists its *deployments* (applications or Terraform modules) and the agents
+that plan them. A deployment can refer to `acme/shop` in three ways, and any one is enough:
 
     its metadata               github/owner: acme, github/repo: shop
     its or its agent's config  repoURL: https://github.com/acme/shop
-    a URL template in either   rendered for each *target*, a resource in an environment
+    a URL template in either   rendered for each *target*, such as `web` on the cluster `prod-eu`
 
 To avoid evaluating every inventory, the database first searches for the text "shop". The ids of the
 matching inventory items are called `candidate_ids` below. They only narrow the search: being a
@@ -69,10 +69,7 @@ class RepositoryDeployments:
     workspace_slugs: Mapping[str, str] = field(default_factory=dict)
 
     async def find(self, tx: Tx, repository: Repository) -> Deployments:
-        """Return the deployments that refer to the repository and can be planned.
-
-        Only deployments of the repository's workspace are returned.
-        """
+        """Return the deployments in the repository's workspace that use it and can be planned."""
         candidates_by_workspace = await self._search_allowed_workspaces(tx, repository)
         deployments: list[LinkedDeployment] = []
         for workspace_id, candidate_ids in candidates_by_workspace.items():
@@ -212,7 +209,7 @@ def find_referring_deployments(
         if deployment.repository:
             continue  # its agents come from the repository's own inventory, and not from this one
 
-        # A deployment with `repo: shop` can get `owner: acme` from an agent that is no candidate.
+        # A candidate needs all agents: its `repo: shop` can get `owner: acme` from any of them.
         agents = inventory.agents if is_candidate else candidate_agents
         referring_agents = [
             agent for agent in agents if _agent_refers_to(agent, deployment, repository)
@@ -222,7 +219,6 @@ def find_referring_deployments(
 
 
 def _has_own_reference(deployment: Deployment, repository: Repository) -> bool:
-    """Return whether the deployment's own metadata or agent config name the repository."""
     owner, repo = (str(deployment.metadata.get(key, "")) for key in (OWNER_LABEL, REPO_LABEL))
     metadata_matches = (owner.lower(), repo.lower()) == (repository.owner, repository.name)
     url = {"url": deployment.repository.url} if deployment.repository else {}

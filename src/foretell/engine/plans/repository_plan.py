@@ -1,9 +1,9 @@
 """Convert the stored plan of a whole repository into a report for each deployment (ADR 26).
 
-A server can register a repository as a single deployment, and read the actual deployments, such as
-`web` and `database`, from each commit. It stores one plan with all their targets (such as
-clusters), plus a `RepositoryRecord` with their names and the changed files. Comments and pages need
-a `CommitReport` instead, which has one `PlanReport` per deployment.
+A *deployment* is an application or Terraform module, and a *target* is one deployment on one
+resource, such as `web` on `prod-eu`. If a server reads the deployments from a repository, it stores
+one plan with all their targets, plus a `RepositoryRecord` with their names and the changed files.
+Comments and pages need a `CommitReport` instead, which has one `PlanReport` per deployment.
 
 Such a plan runs in rounds. The *first round* plans the known targets. Later rounds check for
 reverts, and render the changed files that no target has read.
@@ -30,7 +30,7 @@ class FirstRound:
     """A plan whose first round has finished.
 
     Attributes:
-        workspace: The deployment that registers the repository, and the server's policies.
+        workspace: The tenant's settings: its entry for the repository, and its policies.
         reports: One for each deployment in the repository.
     """
 
@@ -63,47 +63,47 @@ class RepositorySteps(Protocol):
         """Run the later rounds in memory, without saving anything."""
 
 
-async def load_commit_report(tx: Tx, plan: Plan, report: PlanReport) -> CommitReport:
+async def load_commit_report(tx: Tx, plan: Plan, plan_report: PlanReport) -> CommitReport:
     """Convert the report of any stored plan to a `CommitReport`.
 
     Only a completed plan gets a risk rating. It's computed on each load, because overriding a
     policy denial changes it.
     """
-    commit = CommitReport.from_plan(report)
-    if report.status is not PlanStatus.COMPLETED:
-        return commit
+    commit_report = CommitReport.from_plan(plan_report)
+    if plan_report.status is not PlanStatus.COMPLETED:
+        return commit_report
 
     # The report is partial if selectors omit targets, or other plans cover parts of the repository.
     is_whole = not plan.request.has_selectors
     if record := await tx.get_repository_record(plan.id):
-        commit = _make_repository_report(report, record)
+        commit_report = _make_repository_report(plan_report, record)
         is_whole = is_whole and not plan.request.webhook.other_deployment_count
-    commit = replace(commit, is_whole=is_whole)
-    return replace(commit, risk=assess_risk(commit))
+    commit_report = replace(commit_report, is_whole=is_whole)
+    return replace(commit_report, risk=assess_risk(commit_report))
 
 
-def _make_repository_report(report: PlanReport, record: RepositoryRecord) -> CommitReport:
+def _make_repository_report(plan_report: PlanReport, record: RepositoryRecord) -> CommitReport:
     return CommitReport(
-        tag=report.tag,
-        plans=tuple(split_by_deployment(report, record)),
+        tag=plan_report.tag,
+        plans=tuple(split_by_deployment(plan_report, record)),
         files=record.files,
         ambiguities=record.ambiguities,
-        github=report.github,
+        github=plan_report.github,
         inventory_changes=record.inventory_changes,
         suggestions=record.suggestions,
     )
 
 
-def split_by_deployment(report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:
+def split_by_deployment(plan_report: PlanReport, record: RepositoryRecord) -> list[PlanReport]:
     """Return a report for each deployment of the repository, even if it has no targets."""
     targets = defaultdict(list)
-    for rollup in report.targets:
+    for rollup in plan_report.targets:
         # A target carries its deployment's slug only in a report that mixes deployments.
         target = replace(rollup.target, deployment="")
         targets[rollup.target.deployment].append(replace(rollup, target=target, deployment=""))
     return [
         replace(
-            report,
+            plan_report,
             deployment_slug=slug,
             deployment_name=name,
             message="",

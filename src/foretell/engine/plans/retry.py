@@ -1,8 +1,8 @@
 """Retry a plan: run its errored invocations again, and copy the results of the others.
 
-An *invocation* is one agent, such as Argo CD, planning one *target*, such as a cluster. If one of
-50 clusters timed out, the retry is a new plan with all 50, of which 49 are copied. It can therefore
-replace the earlier plan in the comment and the checks.
+An *invocation* is one agent, such as Argo CD, planning one *target*, such as `web` on `prod-eu`. If
+one of 50 targets timed out, the retry is a new plan with all 50, of which 49 are copied. It can
+therefore replace the earlier plan in the comment and the checks.
 
 A result is copied only if the agent's input, and any policy rules that checked it, are unchanged.
 An invocation can also return *applications*, which are stored as child targets. They are copied or
@@ -173,8 +173,8 @@ def _match_invocations(
         target_id, context = planned_by_key[previous.key]
         if context is None:  # it can't run, and already has its final status
             continue
-        # If the pull request renames or relabels a target, the rules for its old identity apply
-        # too. `reuse_results` compares only the rules for the new one.
+        # Always rerun a target that the pull request renames or relabels. The rules for its old
+        # identity apply too, and `reuse_results` checks only those for the new one.
         if not context.base_identities:
             candidates.append(_Candidate(previous, target_id, context))
     return candidates

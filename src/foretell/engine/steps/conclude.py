@@ -1,8 +1,8 @@
 """Step 4b: run the later rounds of a whole repository's plan, and complete it.
 
-In the *first round*, workers planned the known targets, such as clusters. Later rounds check for
-reverts, and render the changed files that no target has read (see `planning/commit.py`). They can
-add targets, and replace those of the first round.
+In the *first round*, workers planned the known targets, such as `web` on `prod-eu`. Later rounds
+check for reverts, and render the changed files that no target has read (see `planning/commit.py`).
+They can add targets, and replace those of the first round.
 
 The later rounds run in memory, with no transaction open, and one transaction saves their results.
 If the worker dies, the next one starts again.
@@ -21,7 +21,7 @@ from foretell.engine.plans.repository_plan import (
 )
 from foretell.engine.store.interface import Store, Tx
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
-from foretell.model.plan import PlanId, PlanReason, PlanStatus, TargetId
+from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.system.clock import Clock
 from foretell.text.wording import join_names
 
@@ -96,33 +96,32 @@ async def _conclude_unless_stopped(
 async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now: datetime) -> None:
     """Save how the commit's report differs from the first round, and complete the plan."""
     plan = first_round.plan
-    report = concluded.report
-    first_round_ids = set[TargetId]()
-    for deployment in first_round.reports:
-        first_round_ids.update(result.target.id for result in deployment.targets)
+    commit_report = concluded.report
+    first_round_ids = {rollup.target.id for old in first_round.reports for rollup in old.targets}
+    added_targets = [
+        replace(rollup.target, deployment=plan_report.deployment_slug)
+        for plan_report in commit_report.plans
+        for rollup in plan_report.targets
+        if rollup.target.id not in first_round_ids
+    ]
 
-    added_targets = []
-    for deployment in report.plans:
-        for result in deployment.targets:
-            if result.target.id not in first_round_ids:
-                added_targets.append(replace(result.target, deployment=deployment.deployment_slug))
-
-    final_ids = {result.target.id for result in report.targets}
+    final_ids = {rollup.target.id for rollup in commit_report.targets}
     await tx.mark_replaced(first_round_ids - final_ids)
     await tx.insert_later_targets(plan, added_targets, concluded.invocations, now)
 
     record = replace(
         first_round.record,
         deployments={
-            deployment.deployment_slug: deployment.deployment_name for deployment in report.plans
+            plan_report.deployment_slug: plan_report.deployment_name
+            for plan_report in commit_report.plans
         },
-        ambiguities=report.ambiguities,
-        suggestions=report.suggestions,
-        inventory_changes=report.inventory_changes,
-        files=report.files,
+        ambiguities=commit_report.ambiguities,
+        suggestions=commit_report.suggestions,
+        inventory_changes=commit_report.inventory_changes,
+        files=commit_report.files,
     )
     await tx.save_repository_record(plan.id, record)
 
-    if paths := [file.path for file in report.uncovered_files]:
+    if paths := [file.path for file in commit_report.uncovered_files]:
         plan = replace(plan, message=f"changed, but not covered: {join_names(paths)}")
     await save_completed_plan(tx, plan.complete(now))

@@ -1,8 +1,8 @@
 """Step 2: expand a plan into targets and invocations, and enqueue their `invoke` jobs.
 
-A *target* is a resource in an environment, such as the cluster `eu-1` in `production`. An
-*invocation* is one agent, such as Helm or Argo CD, planning one target. Selectors pick both from
-the *inventory*, the list of deployments, environments, resources and agents.
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+the cluster `prod-eu`. An *invocation* is one agent, such as Helm, planning one target. Selectors
+pick both from the *inventory*, the list of deployments, environments, resources and agents.
 
 The inventory usually comes from the server's database. For the plan of a whole repository it comes
 from the pull request, so it's untrusted and its size is limited.
@@ -109,10 +109,7 @@ def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
     to the plan's deadline at the latest, so that a large plan isn't starved.
     """
     limit = (plan.deadline_at - plan.created_at) / 2
-    spread = []
-    for index, job in enumerate(jobs):
-        spread.append(replace(job, slack=min(index * _SLACK_PER_JOB, limit)))
-    return spread
+    return [replace(job, slack=min(rank * _SLACK_PER_JOB, limit)) for rank, job in enumerate(jobs)]
 
 
 async def _lock_waiting_plan(tx: Tx, plan_id: PlanId) -> Plan | None:
@@ -126,7 +123,6 @@ def _needs_targets(plan: Plan) -> bool:
 
 
 def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
-    """Raise InvalidRequest if the invocations' copies of the request exceed MAX_COPIED_BYTES."""
     size = len(str((make_version(request), request.job_agent_config)))
     if size * invocation_count > MAX_COPIED_BYTES:
         raise InvalidRequest(
@@ -144,9 +140,7 @@ async def build_targets(
     a variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
     """
     agent_checks = check_agents(plan, inputs, agents)
-    # Either field is set only if the inventory comes from a pull request or its repository.
-    is_trusted = inputs.authority is None and inputs.owner is None
-    if is_trusted:
+    if inputs.is_trusted:
         return await selectors.run(_expand_deployment, plan, inputs, agent_checks)
 
     targets = await selectors.run_untrusted(_expand_deployment, plan, inputs, agent_checks)

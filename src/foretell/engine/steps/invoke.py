@@ -1,8 +1,8 @@
 """Step 3: call an agent, evaluate the policy rules on its results, and save both.
 
-An *invocation* is one agent, such as Helm, planning one target, such as a cluster. Each run of this
-job is one *attempt*. An agent that waits for a remote run returns `Pending` with its state, and the
-job is requeued until the agent finishes or times out.
+An *invocation* is one agent, such as Helm, planning one target, such as `web` on `prod-eu`. Each
+run of this job is one *attempt*. An agent that waits for a remote run returns `Pending` with its
+state, and the job is requeued until the agent finishes or times out.
 
 No transaction is open during the call. If a worker dies, the agent is called again with its last
 saved state. If two workers finish the same invocation, the store accepts only the first result.
@@ -172,7 +172,6 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
 
 
 def _make_status_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalStatus | None:
-    """Return an errored status if the plan was stopped or the deadline has passed, else None."""
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
         # The API spells this reason "cancelled", but messages use American spelling.
@@ -197,7 +196,6 @@ def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
 
 
 async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
-    """Call `agent.plan`, and return its results, a final status, or when to poll again."""
     context = _make_attempt_context(invocation)
     identifier = str(context.side.resource.get("identifier"))
     with explain_tools(f"target {identifier}"), report_activity(identifier):
@@ -212,7 +210,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
         case Done():
             for done in (outcome, *outcome.applications.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
-                    return FinalStatus(Status.ERRORED, "rejected", problem)
+                    return FinalStatus(Status.ERRORED, AgentRejected.reason, problem)
             return add_baseline(await add_missing_diffs(outcome), context, agent)
         case _:  # a third-party agent can return anything
             raise TypeError

@@ -1,6 +1,6 @@
 """Override the denials of a policy rule in a completed plan.
 
-A rule gives a *verdict* on each target, such as the cluster `production/eu-1`. A `TargetRollup`
+A rule gives a *verdict* on each target, such as `web` on the cluster `prod-eu`. A `TargetRollup`
 holds a target's results and verdicts. A denial by a mandatory rule fails the pull request's check
 until enough people with the role that the policy requires have overridden it.
 """
@@ -71,8 +71,6 @@ class OverrideResult:
 
 @dataclass(frozen=True, slots=True)
 class _TargetVerdict:
-    """A rule's verdict on one target."""
-
     rollup: TargetRollup
     verdict: Verdict
 
@@ -91,7 +89,7 @@ async def override(
         _check_permission(denials, person)
 
         decision = Override(person.name, request.reason, clock.now())
-        target_id = denials[0].rollup.target.id if request.target else None
+        target_id = denials[0].rollup.target.id if request.target else None  # None: all targets
         record = OverrideRecord(
             id=new_id(),
             workspace_id=plan.workspace_id,
@@ -109,9 +107,9 @@ async def override(
         # Read the report again: the store now includes this override in its verdicts.
         new_report = await tx.get_report(plan.id)
         assert new_report is not None, "the plan was locked in this transaction"
-        commit = await load_commit_report(tx, plan, new_report)
+        commit_report = await load_commit_report(tx, plan, new_report)
         report_json, headline, brief_json = await asyncio.to_thread(
-            encode_for_storage, new_report, commit
+            encode_for_storage, new_report, commit_report
         )
         await tx.save_overridden_plan(plan, report_json)
         await tx.save_overview(plan.id, headline, brief_json)
@@ -138,7 +136,7 @@ def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetV
         _TargetVerdict(rollup, verdict)
         for rollup in rollups
         for verdict in rollup.verdicts
-        if verdict.rule == request.rule and request.policy in ("", verdict.policy)
+        if verdict.rule == request.rule and (not request.policy or request.policy == verdict.policy)
     ]
     if not verdicts:
         rules = sorted({verdict.rule for rollup in rollups for verdict in rollup.verdicts})
@@ -229,10 +227,7 @@ def _describe_denials(report: PlanReport, denials: Sequence[_TargetVerdict]) -> 
 def _summarize_override(
     record: OverrideRecord, report: PlanReport, target_ids: set[TargetId]
 ) -> OverrideResult:
-    """Return how many people have overridden the rule, and whether it still blocks.
-
-    If the rule denies several targets, use the denial with the most overrides still missing.
-    """
+    """Summarize the rule's denials. The counts come from the one that lacks the most overrides."""
     policy_and_rule = (record.plan_override.policy, record.plan_override.rule)
     verdicts = [
         verdict

@@ -52,8 +52,7 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
 
 async def _prepare_report(tx: Tx, plan: Plan) -> Callable[[Reporter], Awaitable[None]] | None:
     """Return the call to make for each reporter, or None if there is nothing to do."""
-    is_from_webhook = bool(plan.request.webhook.pull_request_key)
-    if not is_from_webhook:
+    if not plan.request.is_from_webhook:
         plan_report = await tx.get_report(plan.id)
         if plan_report is None:
             return None

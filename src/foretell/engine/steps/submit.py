@@ -44,7 +44,7 @@ _SAVE_ATTEMPTS = 3
 
 @dataclass(frozen=True, slots=True)
 class Submission:
-    """A request to plan one deployment."""
+    """A request to plan an application or Terraform module. A workspace is a tenant."""
 
     workspace_id: WorkspaceId
     deployment_id: DeploymentId
@@ -165,7 +165,6 @@ async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: 
 
 
 async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
-    """Raise RateLimited if the deployment or its workspace has reached a limit."""
     since = plan.created_at - _RATE_LIMIT_WINDOW
     usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
     for used, limit, unit in (

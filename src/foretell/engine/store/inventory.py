@@ -1,7 +1,8 @@
 """The storage interface for inventories.
 
-Each workspace (tenant) has one *inventory*, whose *items* are deployments, environments, resources,
-job agents and policies. A deployment's *target* is a resource in an environment.
+Each *workspace*, a tenant of the server, has one *inventory*. Its *items* are deployments
+(applications or Terraform modules), resources (clusters or Terraform workspaces), environments, job
+agents and policies. A *target* is one deployment on one resource, such as `web` on `prod-eu`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,7 @@
 """The storage interface for a plan's targets, invocations and results.
 
-A *target* is a resource in an environment, such as the cluster `eu-1` in `prod`. An *invocation* is
-one agent, such as Helm, planning one target. It's *settled* once it has a final status:
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. An *invocation* is one
+agent, such as Helm, planning one target. It's *settled* once it has a final status:
 
     insert_targets -> start_attempt -> save_done or save_final_status    (settled)
                         ^       |

@@ -1,8 +1,8 @@
 """The inputs of a plan, and the targets and invocations that the engine builds from them.
 
-A *target* is a resource in an environment, such as the cluster `eu-1` in `prod`. An *invocation* is
-one agent, such as Helm, planning one target. The *inventory* lists resources, environments, agents
-and deployments.
+A *deployment* is an application or Terraform module, and a *resource* is the cluster or Terraform
+workspace that it's deployed to. The *inventory* lists both. A *target* is one deployment on one
+resource, such as `web` on `prod-eu`. An *invocation* is one agent planning one target.
 """
 
 from collections.abc import Mapping
@@ -46,7 +46,7 @@ class PlanInputs:
         inventory: The proposed inventory, that of the head revision.
         checkout: The repository at the head revision.
         base: The inventory of the base revision, whose files are in `base_checkout`.
-        owner: On a server, the workspace's deployment that stands for a whole repository. If set,
+        owner: On a server, the tenant's inventory entry that stands for a whole repository. If set,
             the inventories come from that repository, and are untrusted.
         changes: The files that differ between the two revisions.
         base_configs: The same deployment as a pull request's target branch configures it. Targets
@@ -71,6 +71,11 @@ class PlanInputs:
     target_branch: TargetBranch | None = None
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
+
+    @property
+    def is_trusted(self) -> bool:
+        """False if the inventory comes from a pull request or, on a server, from a repository."""
+        return self.authority is None and self.owner is None
 
     def find_base_deployment(self) -> Deployment | None:
         """Return the base's definition of the deployment. None if it's new, or there is no base."""

@@ -1,6 +1,7 @@
 """The storage interface for plans and their reports.
 
-A plan is *computing* until it completes or fails. It's deleted when it expires.
+A plan covers a deployment (an application or Terraform module) or a whole repository, and belongs
+to a workspace, a tenant of the server. It's *computing* until it completes or fails.
 
 A new push to a pull request *supersedes* the earlier plans that have the same *supersede key*,
 which `make_supersede_key` derives from the deployment, the pull request and the selectors. A

@@ -18,6 +18,8 @@ from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest, QueueEntry
 
+NO_COMMIT = ""
+
 
 class Reaction(StrEnum):
     """A reaction to a comment, see "Reactions" in GitHub's REST API."""
@@ -57,8 +59,7 @@ class Forge(Protocol):
     ) -> Mapping[str, QueueEntry]:
         """Return the entries of a branch's merge queue, by the head commit of their group."""
 
-    async def has_write_access(self, owner: str, repo: str, login: str) -> bool:
-        """Return whether the person may push to the repository."""
+    async def has_write_access(self, owner: str, repo: str, login: str) -> bool: ...
 
     async def add_reaction(
         self, owner: str, repo: str, comment_id: int, reaction: Reaction
@@ -84,7 +85,7 @@ class Delivery:
 
 @dataclass(frozen=True, slots=True)
 class PullRequestState:
-    """The latest state of a pull request. A SHA is "" if there is no such commit.
+    """The latest state of a pull request.
 
     Attributes:
         before: The head before the last push. It orders events that have the same timestamp.
@@ -92,13 +93,13 @@ class PullRequestState:
         requested_sha: The head for which a person with write access requested a plan. With
             `Forks.ON_REQUEST`, a fork is planned only at this commit.
         notice: The check to show if the head has no plan.
-        workspace_id: None if the repository belongs to no workspace.
+        workspace_id: None if the repository belongs to no workspace (a tenant of the server).
     """
 
     pull_request: PullRequest
-    before: str = ""
-    planned_sha: str = ""
-    requested_sha: str = ""
+    before: str = NO_COMMIT
+    planned_sha: str = NO_COMMIT
+    requested_sha: str = NO_COMMIT
     planned_deployments: tuple[DeploymentId, ...] = ()
     notice: CheckNotice | None = None
     workspace_id: WorkspaceId | None = None

@@ -75,13 +75,8 @@ class ReportLocation:
 
 
 def get_location_id(plan: Plan) -> DeploymentId | WorkspaceId:
-    """Return the `scope_id` of the plan's `ReportLocation`.
-
-    The plans that the webhook starts share one comment for all deployments, so they use the
-    workspace's id.
-    """
-    is_shared = plan.request.webhook.pull_request_key
-    return plan.workspace_id if is_shared else plan.deployment_id
+    """Return the `scope_id`. The webhook's plans share one comment per workspace (tenant)."""
+    return plan.workspace_id if plan.request.is_from_webhook else plan.deployment_id
 
 
 @dataclass(frozen=True, slots=True)

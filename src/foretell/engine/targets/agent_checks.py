@@ -61,8 +61,8 @@ def _check_agent(
     disabled_reason = _explain_why_disabled(deployment, agent)
 
     if agent is None:
-        # The `invoke` step reports a missing agent too. But mandatory policy rules depend on
-        # whether the changed files affect a skipped target, which only the target builder computes.
+        # If the changed files are known, skip the targets now instead of in the `invoke` step. Only
+        # the target builder records whether they are affected, which mandatory rules depend on.
         if inputs.changes and not disabled_reason:
             disabled_reason = describe_missing_agent(spec.type, agents)
         return AgentCheck(
@@ -98,7 +98,6 @@ def _check_agent(
 
 
 def _explain_why_disabled(deployment: Deployment, agent: Agent | None) -> str | None:
-    """Return a message if `plan.enabled`, or its default for this agent, turns plans off."""
     if deployment.plan.enabled is False:
         return "plans are turned off for this deployment (plan.enabled: false)"
     if deployment.plan.enabled is None and agent is not None and agent.opt_in:

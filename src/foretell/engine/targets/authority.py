@@ -48,7 +48,7 @@ class AgentKeys:
 
     Attributes:
         repository_keys: May change, as they only select what to render: Helm's `chart`, `values`.
-        connection_keys: Restricts those: these can't change to a new URL or secret, as in `chart`.
+        connection_keys: Can't get a new URL or secret, even if they're in `repository_keys`.
         opt_in: Whether the agent plans only deployments with `plan.enabled: true`.
         code_keys: May change, as they give the code no new access: Terraform's `workspace`,
             `repository.path` (a nested key), `vars.*` (all keys). Ignored with `repository_keys`.
@@ -144,7 +144,8 @@ def _list_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Privilege
 
     # The author controls only this repository's code. For another repository, a new `workspace`
     # would expose a state that the author can't otherwise read.
-    if keys.code_keys and get_field(side.agent_config, "repository", "url") == ".":
+    is_this_repository = get_field(side.agent_config, "repository", "url") == "."
+    if keys.code_keys and is_this_repository:
         return secrets | _list_code_privileges(agent_type, side, keys.code_keys, secrets)
 
     # No key is known to be harmless, so the whole input must be unchanged.
@@ -152,7 +153,6 @@ def _list_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Privilege
 
 
 def _list_render_privileges(agent_type: str, side: Side, keys: AgentKeys) -> _Privileges:
-    """Return the privileges for an agent that renders files, such as Helm."""
     config = side.agent_config
     privileges = {}
 
@@ -228,7 +228,7 @@ def _find_credential_scope(path: str, side: Side) -> str:
     parent, name = posixpath.split(path)
     if not parent or name == "..":
         return path
-    if "}" not in name:
+    if "}" not in name:  # no template
         return parent
 
     # An expression can compute a slash, and the version's values aren't among the inputs.

@@ -1,7 +1,7 @@
 """Select the targets of a plan from the base and the head revision of the inventory.
 
-A *target* is a resource in an environment, such as the cluster `eu` in `prod`. Each gets an
-*invocation*, a pending call, for each of its agents: see `invocations.py`.
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+the cluster `eu`. It gets an *invocation*, a pending call, for each agent: see `invocations.py`.
 
 The inventory can also list an *application* within a cluster as a resource:
 
@@ -57,8 +57,8 @@ class TargetBuilder:
         selected = self._select(self._request)
         clusters = self._build_clusters(selected)
 
-        # This also omits an application that only the base lists. It isn't reported as removed,
-        # because its objects then appear in the cluster's target.
+        # An application (a target with a `parent_key`) is never built alone. If only the base lists
+        # it, it isn't reported as removed: its objects then appear in the cluster's target.
         standalone = [
             self._build_target(pair)
             for key, pair in selected.items()

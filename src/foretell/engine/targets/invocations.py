@@ -1,7 +1,7 @@
 """Build the input of each agent that plans a target, or record why the agent can't run.
 
-An *invocation* is one agent, such as Helm, planning one *target*, such as a cluster. Its input, the
-*context*, has two *sides* to compare, each with a version, a config and variables:
+An *invocation* is one agent, such as Helm, planning one *target*, such as `web` on `prod-eu`. Its
+input, the *context*, has two *sides* to compare, each with a version, a config and variables:
 
     proposed    the requested version, with the head's inventory
     current     the base revision with its own inventory or, if the plan has no base, the version
@@ -79,6 +79,7 @@ class InvocationBuilder:
         check = self._agent_checks[spec.type, spec.name]
         invocation = _new_invocation(_make_ref(spec), check.timeout)
 
+        # Keep this first: a disabled target is skipped even if its config is invalid.
         if check.disabled_reason:
             return _skip(invocation, check.disabled_reason)
         if agents.unpaired:
@@ -242,7 +243,6 @@ def _make_ref(spec: AgentSpec) -> AgentRef:
 
 
 def _make_merge_base_version(request: PlanRequest) -> Version:
-    """Return the merge base of a pull request from the webhook as a version."""
     sha = request.webhook.merge_base
     branch = request.webhook.base_branch
     metadata = {**request.metadata, "git/sha": sha, "git/branch": branch}

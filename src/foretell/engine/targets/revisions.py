@@ -1,7 +1,7 @@
 """A deployment's targets in the base and the head revision of an inventory (`foretell.yaml`).
 
-A *target* is a resource in an environment. A commit can add or remove it, or change its agents and
-their configs, so each revision has its own definition of the target.
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+`prod-eu`. A commit can add, remove or reconfigure it, so each revision has its own definition.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Match the files that a pull request changes with the deployments of its repository.
 
-A deployment, the unit that gets one plan, can list its files in two metadata keys:
+A deployment, an application or Terraform module, can list its files in two metadata keys:
 
     github/paths: charts/web/**, *.tf   It's planned automatically only if a changed file matches.
     github/reads: charts/web            If nothing there changed, it's *untouched*: planned last.
@@ -56,10 +56,10 @@ async def _list_merged_files(forge: Forge, pull: PullRequest) -> frozenset[str] 
 
     # If the pull request edits old/values.yaml and main has moved it to web/values.yaml, the merge
     # edits the new path. The lists don't pair old and new paths, so any overlap adds all of main's.
-    upstream = await forge.list_files_since(pull.owner, pull.repo, pull.sha, pull.base)
-    if upstream is None:
+    branch_files = await forge.list_files_since(pull.owner, pull.repo, pull.sha, pull.base)
+    if branch_files is None:
         return None
-    return files if files.isdisjoint(upstream) else files | upstream
+    return files if files.isdisjoint(branch_files) else files | branch_files
 
 
 def select_changed_deployments(
@@ -98,7 +98,6 @@ def find_untouched_deployments(
 
 
 def _get_path_patterns(filters: PullRequestFilters, deployment: Deployment) -> Sequence[str]:
-    """Return the deployment's own file patterns, or else the server's."""
     return _read_metadata_list(deployment, PATHS_LABEL) or filters.paths
 
 

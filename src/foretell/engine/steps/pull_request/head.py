@@ -1,6 +1,6 @@
 """Plan the head commit of a pull request, and stop the plans of its earlier commits.
 
-A repository can have several deployments, such as `web` and `database`, each with its own plan.
+A repository can have several deployments (applications or Terraform modules), each with a plan.
 A deployment is planned in two cases:
 
 - Automatically, once per head, if the changed files affect it and the pull request passes the
@@ -41,7 +41,7 @@ from foretell.engine.steps.pull_request.submission import (
     submit_for_head,
 )
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
+from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
 from foretell.engine.store.reports import CheckNotice
 from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.pull_request import PlanComment, PullRequest
@@ -57,14 +57,14 @@ async def update_pull_request(
 
     pull_request = update.state.pull_request
     if pull_request.is_open:
-        # The oldest delivery stays the same if more events arrive before a retry.
+        # The id makes submitting idempotent. Use the oldest, as more events may precede a retry.
         state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
         # This comes last because it locks the old plans until `tx` ends. Submitting updates them
         # in another transaction, which would wait for `tx` while `tx` waits for it.
         await supersede_outdated_plans(services, tx, pull_request)
     else:
         # If it's reopened, the head needs a new plan, and a fork a new authorization.
-        state = replace(update.state, planned_sha="", requested_sha="")
+        state = replace(update.state, planned_sha=NO_COMMIT, requested_sha=NO_COMMIT)
         await close_plans(services, tx, pull_request)
 
     await tx.save_pull_request_state(pr_key, state, services.clock.now())
@@ -163,10 +163,7 @@ def _find_named_deployments(comment: PlanComment, deployments: Deployments) -> D
 def _make_plans(
     request: PlanRequest, selected: Deployments, *, requested: Deployments, untouched: Deployments
 ) -> list[PlanToSubmit]:
-    """Copy the request for each selected deployment.
-
-    The `untouched` ones come last: they list their source files, none of which changed.
-    """
+    """Copy the request for each deployment. Those whose files are `untouched` come last."""
     plans = []
     for linked in sorted(selected, key=lambda linked: linked in untouched):
         webhook = replace(

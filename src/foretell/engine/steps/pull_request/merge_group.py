@@ -56,7 +56,7 @@ async def update_merge_group(
 async def _plan_group(
     services: PullRequestServices, tx: Tx, event: MergeGroupEvent, delivery_id: str
 ) -> PullRequestState:
-    """Plan the deployments that a merge group affects, and return the state to save."""
+    """Plan the affected applications and Terraform modules, and return the state to save."""
     group = event.group
     deployments = await find_deployments(services, tx, group)
     files = await fetch_changed_files(services, group, deployments)

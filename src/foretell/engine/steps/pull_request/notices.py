@@ -28,7 +28,7 @@ UNAFFECTED = CheckNotice(
 WAITING = CheckNotice(
     "Waiting for other plans to finish",
     "The server has reached a limit on plans. It plans this commit as soon as there is capacity.",
-    None,
+    conclusion=None,  # keeps the check pending
 )
 
 
@@ -44,7 +44,7 @@ async def start_check(
     """Give a new head its check, and return the state to save in `tx`.
 
     Args:
-        deployments: All deployments of the repository.
+        deployments: All deployments (applications or Terraform modules) of the repository.
         refusal: The notice of a filter that prevented a plan, for example of a draft. The head then
             stays unplanned, so that a later event such as "ready for review" can plan it.
     """

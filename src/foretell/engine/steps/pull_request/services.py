@@ -28,10 +28,7 @@ from foretell.model.pull_request import (
 from foretell.system.clock import Clock
 
 SubmitPlan = Callable[[WorkspaceId, DeploymentId, PlanRequest, str], Awaitable[Plan]]
-"""Calls `engine.steps.submit`. It's passed in, because steps don't import each other.
-
-The last argument is the idempotency key.
-"""
+"""Calls the `submit` step, which other steps can't import. The `str` is the idempotency key."""
 _log = structlog.get_logger()
 _T = TypeVar("_T")
 
@@ -63,7 +60,7 @@ class PullRequestServices:
 async def find_deployments(
     services: PullRequestServices, tx: Tx, subject: PullRequest | CheckRerequested
 ) -> Deployments:
-    """Return the deployments that use the repository of a pull request or check."""
+    """Return the deployments (applications or Terraform modules) that use the repository."""
     repository = make_repository(subject.host, subject.owner, subject.repo)
     return await services.repositories.find(tx, repository)
 

@@ -22,7 +22,7 @@ from foretell.engine.steps.pull_request.services import (
     fetch_pull_request,
     has_write_access,
 )
-from foretell.engine.store.pull_requests import Delivery, PullRequestState, Reaction
+from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
 from foretell.model.pull_request import Forks, PlanComment, PullRequestEvent
 
 _log = structlog.get_logger()
@@ -159,7 +159,7 @@ def update_state(state: PullRequestState | None, event: PullRequestEvent) -> Pul
     # Plan again after any change, even if a later event undoes it. The changed files may have been
     # listed in between, and then belong to another head or base branch.
     is_same_change = (received.sha, received.base) == (stored.sha, stored.base)
-    planned_sha = state.planned_sha if is_same_change else ""
+    planned_sha = state.planned_sha if is_same_change else NO_COMMIT
     return replace(state, pull_request=received, before=previous_sha, planned_sha=planned_sha)
 
 

@@ -62,7 +62,7 @@ async def pull_request(services: PullRequestServices, pr_or_commit_key: str) -> 
                 await run_again(_RETRY_DELAY)
                 return
         except RateLimited as error:
-            # Returning commits the "waiting" state that `submit_for_head` may have saved.
+            # Don't raise: that would roll back the "waiting" state that `submit_for_head` saves.
             await run_again(max(error.retry_after, _RETRY_DELAY))
             return
         except Unavailable as error:

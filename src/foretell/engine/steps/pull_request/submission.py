@@ -33,7 +33,7 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class PlanToSubmit:
-    """A plan request for one deployment."""
+    """A plan request for one deployment (an application or Terraform module) of a tenant."""
 
     workspace_id: WorkspaceId
     deployment_id: DeploymentId
@@ -70,7 +70,7 @@ async def build_plan_request(
         "git/sha": pull_request.sha,
         "git/branch": pull_request.branch,
     }
-    # A revision such as `refs/pull/NUMBER/head` would leave out the rest of a merge group.
+    # A merge group gets no number, because `refs/pull/NUMBER/head` lacks its other pull requests.
     if not pull_request.is_merge_group:
         metadata["github/pull-request"] = str(pull_request.number)
     return PlanRequest(
@@ -96,7 +96,7 @@ async def submit_for_head(
         if not state.is_head_planned:
             workspace_id = plans[0].workspace_id
             await post_notice(services, tx, workspace_id, state.pull_request, notice=WAITING)
-            # Otherwise, the home page would keep showing the result of the previous head.
+            # Save the new head now, or the home page would keep showing the previous one's result.
             waiting = replace(state, notice=WAITING, workspace_id=workspace_id)
             await tx.save_pull_request_state(state.pull_request.key, waiting, services.clock.now())
         raise
