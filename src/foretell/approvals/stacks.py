@@ -175,7 +175,7 @@ class MergedRepository:
     ) -> tuple[list[DispatchContext], LoadedInventory]:
         revisions = await self._check_out(base), await self._check_out(head)
         read = partial(read_inventories, *revisions, self.origin)
-        inventories = read(uses_head_settings=True)
+        inventories = read(trusts_head=True)
         contexts = await self._fan_out(inventories, base, head)
         # The head may have dropped the setting that enabled a stack, along with the stack.
         if inventories.base.discovery != inventories.head.discovery:

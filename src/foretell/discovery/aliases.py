@@ -46,9 +46,9 @@ class RepositoryAliases:
     """The URLs of the repository whose git remote is `origin`.
 
     Attributes:
-        urls: The certain aliases: `discovery.repoAliases`, the remote, and Flux's bootstrap URL.
-            The setting can also name a Flux source, as `GitRepository/NAME`.
-        assumed: The aliases that are only guessed from matching paths.
+        certain: The URLs in `discovery.repoAliases`, the remote, and Flux's bootstrap URL.
+        assumed: The URLs that are only guessed from matching paths.
+        setting: The `repoAliases` to plan with: `certain`, and the user's `GitRepository/NAME`s.
     """
 
     def __init__(self, layout: RepositoryLayout, origin: str, settings: DiscoveryModel) -> None:
@@ -60,37 +60,31 @@ class RepositoryAliases:
         )
         configured = [str(url) for url in _parse_urls((*settings.repo_aliases, origin))]
         base_objects = list(_list_unpinned_base_objects(layout))
-
-        candidates = {}
-        for url, users in _group_by_unknown_url(layout, base_objects, configured).items():
-            is_external = _matches(url, settings.allowed_sources)
-            if not is_external and _have_local_manifests(layout, users):
-                candidates[url] = [user.obj for user in users]
+        candidates = _find_candidates(layout, base_objects, configured, settings.allowed_sources)
 
         # `flux bootstrap` commits the source `flux-system` to the repository that it points to.
-        bootstrapped = []
+        self.certain = list(configured)
         for url, objects in candidates.items():
-            if any(obj.source == FLUX_SYSTEM for obj in objects):
-                bootstrapped.append(url)
-        certain = configured + _list_new_repositories(bootstrapped, known=configured)
+            is_bootstrapped = any(obj.source == FLUX_SYSTEM for obj in objects)
+            if is_bootstrapped and not _matches(url, self.certain):
+                self.certain.append(str(url))
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
         # certain alias, another URL with `apps/web` most likely is a different repository.
-        local_objects = (obj for _, obj in base_objects if self._uses_alias(obj, certain))
-        local_paths = _find_paths(layout, local_objects) if candidates else set()
-        plausible = [
-            url
-            for url in candidates
-            if local_paths.isdisjoint(_find_paths(layout, candidates[url]))
-        ]
-        self.assumed = _list_new_repositories(plausible, known=certain)
+        local_objects = (obj for _, obj in base_objects if self._uses_alias(obj, self.certain))
+        taken_paths = _find_paths(layout, local_objects) if candidates else set()
+        self.assumed: list[str] = []
+        for url, objects in candidates.items():
+            is_known = _matches(url, self.certain + self.assumed)
+            if not is_known and taken_paths.isdisjoint(_find_paths(layout, objects)):
+                self.assumed.append(str(url))
 
         source_names = [name for name in settings.repo_aliases if name.startswith("GitRepository/")]
-        self.urls = certain + source_names
+        self.setting = self.certain + source_names
 
     def may_use_this_repository(self, obj: GitOpsObject) -> bool:
         """Return False only if all of the object's URLs are known to be other repositories."""
-        aliases = (*self.urls, *self.assumed)
+        aliases = self.certain + self.assumed
         urls = [parse_url(text) for text in _list_source_urls(obj, self._urls_by_source)]
         return not urls or any(url is None or _matches(url, aliases) for url in urls)
 
@@ -99,15 +93,6 @@ class RepositoryAliases:
             return True
         urls = _parse_urls(_list_source_urls(obj, self._urls_by_source))
         return any(_matches(url, aliases) for url in urls)
-
-
-def _list_new_repositories(urls: Iterable[Url], known: Sequence[str]) -> list[str]:
-    """Return one URL for each unknown repository, which may have both an SSH and an HTTPS one."""
-    new: list[str] = []
-    for url in urls:
-        if not _matches(url, (*known, *new)):
-            new.append(str(url))
-    return new
 
 
 def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInFile]:
@@ -121,10 +106,13 @@ def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInF
         yield from (_ObjectInFile(file, obj) for obj in base_objects if not obj.is_pinned)
 
 
-def _group_by_unknown_url(
-    layout: RepositoryLayout, base_objects: Sequence[_ObjectInFile], aliases: Sequence[str]
-) -> dict[Url, list[_ObjectInFile]]:
-    """Group the objects that use none of `aliases` by the URL that they deploy from."""
+def _find_candidates(
+    layout: RepositoryLayout,
+    base_objects: Sequence[_ObjectInFile],
+    aliases: Sequence[str],
+    external_urls: Sequence[str],
+) -> dict[Url, list[GitOpsObject]]:
+    """Return the unknown URLs whose paths have manifests here, with the objects that use each."""
 
     @cache
     def list_urls_in_values(chart: str) -> list[str]:
@@ -135,7 +123,7 @@ def _group_by_unknown_url(
     groups = defaultdict(list)
     for file, obj in base_objects:
         texts = _list_source_urls(obj, base_urls_by_source)
-        # In a chart, `repoURL: {{ .Values.repoUrl }}` was read as `*`.
+        # A template such as `{{ .Values.repoUrl }}` is read as `*`, so search the chart's values.
         chart = layout.find_chart(file)
         if chart is not None and any("*" in text for text in texts):
             texts = list_urls_in_values(chart)
@@ -144,7 +132,12 @@ def _group_by_unknown_url(
         if urls and not any(_matches(url, aliases) for url in urls):
             # An Application with several sources can also name a Helm repository.
             groups[max(urls, key=_rank_as_git)].append(_ObjectInFile(file, obj))
-    return groups
+
+    candidates = {}
+    for url, group in groups.items():
+        if not _matches(url, external_urls) and _have_local_manifests(layout, group):
+            candidates[url] = [obj for _, obj in group]
+    return candidates
 
 
 def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInFile]) -> bool:
@@ -185,6 +178,7 @@ def _read_base(layout: RepositoryLayout, file: str) -> str:
 
 
 def _matches(url: Url, others: Iterable[str]) -> bool:
+    """Compare repositories and not text, so that an SSH URL matches its HTTPS form."""
     return any(is_same_repository(url, other) for other in others)
 
 

@@ -54,17 +54,15 @@ def build_declared_targets(
             for target in _apply_entry(builder.apps, path, revision_guesses):
                 if revision_apps and _has_file_of_other_revision(target, layout.files):
                     # The change adds, renames or deletes a values file together with its entry.
+                    # Use the files of this revision's entry. If that lacks the target, drop it.
                     own_targets = _apply_entry(revision_apps[revision], path, revision_guesses)
-                    yield from _with_files_of_counterpart(target, own_targets)
+                    yield from (
+                        replace(target, files=own.files)
+                        for own in own_targets
+                        if own.names == target.names
+                    )
                 else:
                     yield target
-
-
-def _with_files_of_counterpart(
-    target: DiscoveredTarget, others: Iterable[DiscoveredTarget]
-) -> list[DiscoveredTarget]:
-    """Take the files of the target with the same names. Without one, drop the target."""
-    return [replace(target, files=other.files) for other in others if other.names == target.names]
 
 
 def _has_file_of_other_revision(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
@@ -89,8 +87,8 @@ def _apply_entry(
     if are_values_known:
         return targets
 
-    # The environment `production` may mean `values-prod.yaml`. Until the entry sets `valuesFiles`,
-    # keep the guess for that file, so that a change to it isn't hidden.
+    # An environment has no known values file, perhaps because `production` uses `values-prod.yaml`.
+    # Keep the guesses for the files that no target uses, so that changes to them aren't hidden.
     used_files = {file for target in targets for file in target.files}
     for guess in guesses:
         if any(file not in used_files and not apps.is_undeployed(file) for file in guess.files):

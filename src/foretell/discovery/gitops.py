@@ -104,8 +104,11 @@ def mark_targets_without_deployer(
 
 
 def _has_switched_off_deployer(graph: SourceGraph, path: str) -> bool:
-    """A deployed path gets no target of its own, so a deployer of a target's path is inactive."""
-    # The exception: `envs/staging` includes `envs/prod`, and the deployer is that of staging.
+    """Return whether an unchanged deployer refers to a target's path, but isn't applied itself.
+
+    If it were applied, the path would be planned through it, and have no target of its own.
+    """
+    # If `envs/staging` includes `envs/prod`, the deployer found for the latter may be staging's.
     if is_base_of_other_environment(graph, path):
         return False
     return any(not graph.layout.files.has_changed(file) for file in graph.find_deployers(path))

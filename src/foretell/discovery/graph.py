@@ -9,7 +9,6 @@ A *deployed* path is one that a Flux, Argo CD or helmfile object points to.
             └── apps/web/base       part
 
 Walking down finds everything that a cluster deploys. Walking up finds the users of a changed file.
-Paths are relative to the repository root, which is "".
 """
 
 import posixpath
@@ -24,6 +23,7 @@ from foretell.discovery.references import GitOpsObject
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, list_parents
 
+_REPOSITORY_ROOT = ""  # all paths are relative to it
 ValuesFiles = Mapping[str, Sequence[str]]
 """The values files of each chart that isn't a subchart or a library."""
 
@@ -59,7 +59,7 @@ class SourceGraph:
     def _find_deployed_paths(self, file: str) -> Iterator[str]:
         layout = self.layout
         for pattern in layout.helmfiles.paths.get(file, ()):
-            yield from filter(None, layout.files.find(pattern))
+            yield from (path for path in layout.files.find(pattern) if path != _REPOSITORY_ROOT)
 
         chart = layout.find_chart(file)
         values_files = () if chart is None else self.values_files.get(chart, ())
@@ -120,12 +120,12 @@ class SourceGraph:
 
     def find_deployers(self, path: str) -> set[str]:
         """Return the manifests that deploy a path, one of its readers or a parent directory."""
-        paths = {*self.find_all_readers(path), *list_parents(path)} - {""}
+        paths = {*self.find_all_readers(path), *list_parents(path)} - {_REPOSITORY_ROOT}
         return {file for other in paths for file in self._deployers.get(other, ())} - {path}
 
     @cached_property
     def _deployers(self) -> Mapping[str, list[str]]:
-        """The plain YAML files that deploy each path. Chart templates and patches don't count."""
+        """The YAML files that deploy each path, except chart files and `kustomization.yaml`s."""
         layout = self.layout
         deployers = defaultdict(list)
         for file in layout.gitops_objects:
@@ -173,7 +173,7 @@ class SourceGraph:
                 for obj in objects:
                     clusters.update(self._list_bootstrapped_paths(file, obj))
 
-        # `path: clusters/${CLUSTER}` also matches `clusters/base`, which real clusters include.
+        # A part of a cluster is no cluster, though `clusters/${NAME}` matches `clusters/base` too.
         bases = {part for cluster in clusters for part in self.list_parts(cluster) - {cluster}}
         return sorted(clusters - bases)
 

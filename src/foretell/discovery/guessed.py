@@ -90,7 +90,7 @@ def _group_manifests(builder: PathTargetBuilder, manifests: Set[str]) -> dict[st
     declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
     undeclared = [file for file in manifests - declared if _find_directory(file, declared) is None]
 
-    # The top of the repository also has unrelated files, so each manifest there is on its own.
+    # The repository root ("") also has unrelated files, so each manifest there gets its own target.
     parents = set(map(posixpath.dirname, undeclared)) - {""}
     directories = {parent for parent in parents if not is_within(parent, builder.gitops_paths)}
 

@@ -49,14 +49,16 @@ class Helmfiles:
         self.paths = self._index_path_patterns()
 
     def list_environments(self, root: str) -> dict[int, list[str]]:
-        """Return the environments of a root, by the index of each revision that has the root."""
+        """Return the environments of a root in each revision (`BASE`, `HEAD`) that has it."""
         helmfiles = [file for file in self._list_yaml_files(root) if file in self._parts]
         parts = {part for file in helmfiles for part in self._parts[file]}
 
         declared: dict[int, set[str]] = {}
-        for index in self._files.list_revisions(root):
-            contents = (self._files.revisions[index].read(part) or b"" for part in parts)
-            declared[index] = {name for content in contents for name in _read_environments(content)}
+        for revision in self._files.list_revisions(root):
+            contents = (self._files.revisions[revision].read(part) or b"" for part in parts)
+            declared[revision] = {
+                name for content in contents for name in _read_environments(content)
+            }
 
         # helmfile deploys a file without environments only in `default`, even if its neighbors in
         # `helmfile.d` have some. Add `default` to all revisions, or else a pull request that
@@ -67,11 +69,10 @@ class Helmfiles:
         if not always_has_environments:
             for names in declared.values():
                 names.add(DEFAULT_ENVIRONMENT)
-        return {index: sorted(names) for index, names in declared.items()}
+        return {revision: sorted(names) for revision, names in declared.items()}
 
     def _index_path_patterns(self) -> dict[str, list[str]]:
-        # Paths are relative to their own file. In a base, they can also be relative to each file
-        # that uses the base.
+        # Paths are relative to their own file, or to any file that includes it through `bases:`.
         starts_by_file: dict[str, set[str]] = {}
         for part in sorted(set[str]().union(*self._parts.values())):
             for file in find_reachable(part, partial(self._list_includes, keys="bases")):

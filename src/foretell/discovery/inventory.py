@@ -1,7 +1,8 @@
 """Convert discovered targets to an inventory, so that they are planned like hand-written ones.
 
-Each target becomes a resource, whose `config` has its paths. Each tool becomes a job agent, whose
-config is a template over the resource. Deployments and environments select resources by metadata:
+A *target* is one deployment (an application or Terraform module) on one resource (a cluster or
+Terraform workspace). Here, each target gets its own resource, whose `config` has its paths. Each
+tool becomes a job agent, whose config is a template over the resource:
 
     resources:
       - identifier: web/prod/eu
@@ -27,6 +28,7 @@ from foretell.model.inventory import NO_GUESSES, Guesses
 DEPLOYMENT_KEY = "deployment"
 """A resource's metadata key for the slug of the only deployment that it belongs to."""
 
+# `_describe_resource` sets the `resource.config` keys that these templates read.
 _PATH = "{{ resource.config.path }}"
 _FILES = "{{ resource.config.files }}"
 _RELEASE = {

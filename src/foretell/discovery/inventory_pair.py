@@ -1,7 +1,8 @@
 """The inventories of a change's base and head, and the inputs of the plans that compare them.
 
-An *inventory* has the deployments, environments, resources and policies of one revision. Either
-`foretell.yaml` lists the deployments, or `add_discovered` fills them in.
+An *inventory* has one revision's deployments (applications or Terraform modules), resources (their
+clusters or Terraform workspaces), environments and policies. A *target* is one deployment on one
+resource. Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
 """
 
 from collections import defaultdict
@@ -178,8 +179,7 @@ def add_discovered(
 
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
-        detail = describe_missing_deployer(target.path)
-        return Assumption(AssumptionKind.NO_DEPLOYER, detail)
+        return Assumption(AssumptionKind.NO_DEPLOYER, describe_missing_deployer(target.path))
     if has_only_defaults(target, settings):
         return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))
     return None

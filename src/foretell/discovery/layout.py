@@ -48,8 +48,9 @@ _METADATA = re.compile(r"(?m)^(metadata|items):")
 # A line that starts with a Go or Jinja template tag.
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
 
-_RevisionsByPath = dict[str, set[int]]
-"""For each included path, the indexes of the revisions in which it's included."""
+RevisionIndex = int
+"""`BASE` or `HEAD`: a position in `RepositoryFiles.revisions`. The older revision is lower."""
+_RevisionsByPath = dict[str, set[RevisionIndex]]
 
 
 @lru_cache(maxsize=1)
@@ -92,6 +93,7 @@ class RepositoryLayout:
             elif name in KUSTOMIZATION_FILES:
                 self._add_kustomization(directory, path)
 
+        # Programs and manifests come second, because a file inside a chart is neither.
         self.programs = _find_programs(files, paths, self.charts.keys())
         self.gitops_objects: dict[str, list[GitOpsObject]] = {}
         for path in self.programs:
@@ -162,7 +164,8 @@ class RepositoryLayout:
         excluded = {path for pattern in obj.excluded for path in files.find(pattern)}
         paths -= excluded.difference(obj.paths)  # exclusions only apply to wildcard matches
 
-        # The values file `live/{{name}}/{{file}}` must not match the manifests of other clusters.
+        # A wildcard only matches data files and components. Otherwise, the values file
+        # `live/{{name}}/{{file}}` would match the manifests of other clusters.
         for pattern in obj.values_and_components:
             for path in files.find(pattern):
                 if "*" not in pattern or path in self._data_files_and_components:
@@ -223,7 +226,7 @@ class RepositoryLayout:
                 for path, revisions in includes.items():
                     included[path] |= revisions
 
-        # A kustomization must be included in every revision that has it. Otherwise, adding
+        # A kustomization counts only if every revision that has it includes it. Otherwise, adding
         # `overlays/canary` on top of `overlays/production` would hide the changes to production.
         for path, revisions in included.items():
             kustomization = self.kustomizations.get(path)

@@ -21,8 +21,8 @@ from foretell.text.globs import matches_any
 class ManifestDirectories:
     """Computes the `exclude` globs of targets.
 
-    Charts, kustomizations, and paths that `discovery.apps` or a GitOps object deploys are always
-    excluded. `planned_separately` adds to them.
+    It excludes charts, kustomizations, paths that `discovery.apps` or a GitOps object deploys, and
+    `planned_separately`. The `keep` argument overrides every reason to exclude a path.
     """
 
     def __init__(self, builder: PathTargetBuilder, planned_separately: Iterable[str]) -> None:

@@ -61,6 +61,7 @@ def read_names(path: str) -> PathNames:
     environment = parts[position]
     prefix = _join_specific(parents)
     suffix = _join_specific(parts[position + 1 :])
+    # The rest is the cluster in `web/prod/eu`, but the deployment in `envs/prod/web`.
     is_suffix_a_cluster = prefix or "clusters" in parents or "overlays" in parents
     if not is_suffix_a_cluster:
         return PathNames(deployment=suffix, environment=environment)
@@ -104,14 +105,14 @@ def read_stack_names(directory: str) -> PathNames:
 
 
 def _find_environment(parts: list[str], *, is_file: bool) -> int | None:
-    """Return the position of the name after a directory such as `overlays`, or of a stage."""
+    """Return the position of the first name after `overlays` or similar, else of the last stage."""
     for position, name in enumerate(parts[1:], 1):
         follows_marker = _ENVIRONMENTS_DIRECTORY.fullmatch(parts[position - 1])
         if follows_marker and not _ENVIRONMENTS_DIRECTORY.fullmatch(name):
             return position
 
     for position, name in reversed(list(enumerate(parts))):
-        # `prod-eu` is an environment, but `test-job.yaml` and `dev-console` aren't.
+        # Only a directory may add a region, as in `prod-eu`. Otherwise `test-job.yaml` would match.
         is_file_name = is_file and position == len(parts) - 1
         pattern = _STAGE if is_file_name else _STAGE_AND_REGION
         if pattern.fullmatch(name):

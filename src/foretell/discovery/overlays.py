@@ -68,7 +68,8 @@ def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> b
     if _has_base(layout, path):
         return False
 
-    # `overlays/prod/debug` is a disabled part of `overlays/prod`. `web/prod` is no part of `web`.
+    # Inside another overlay, it's a disabled part (`overlays/prod/debug`), unless it names its own
+    # environment (`web/prod` in `web`). This precedes the next rule, which accepts all of `prod/`.
     environment = read_names(path).environment
     for parent in list_parents(path):
         if parent and parent in overlays and environment in ("", read_names(parent).environment):
@@ -76,7 +77,7 @@ def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> b
     if environment and not is_shared(environment):
         return False
 
-    # `web/base/cache` is unused if `web` has a real overlay, such as `web/overlays/prod`.
+    # A shared path (`web/base/cache`) is unused if its application has an overlay (`web/prod`).
     shared = [
         other for other in (path, *list_parents(path)) if is_shared(posixpath.basename(other))
     ]

@@ -35,13 +35,9 @@ _ENVIRONMENT_TEMPLATE = "{{ environment.name }}"
 
 @dataclass(frozen=True, slots=True)
 class PathProposal:
-    """The entry of `discovery.apps.paths` that would confirm the guesses about a path.
+    """The entry of `discovery.apps.paths` that would confirm the guesses about a path."""
 
-    Attributes:
-        path: Relative to the repository, or "" for its root.
-    """
-
-    path: str
+    path: str  # relative to the repository, whose root is ""
     entry: AppEntry
 
 
@@ -60,7 +56,7 @@ class EntryProposals:
 
 
 def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget]) -> EntryProposals:
-    """Return an entry for each path of the targets, which still have the names from their paths."""
+    """Return an entry for each path. Pass the targets before `assign_unique_names` renames them."""
     targets_by_path = defaultdict(list)
     for target in targets:
         # A report must not show the inventory's inline values.
@@ -104,7 +100,8 @@ def _list_ci_releases(
             if not (release.files or is_configured_by_set):
                 continue
 
-            # Only an environment's first release has no resource: `prod`, and then `prod/worker`.
+            # An environment's first release is listed as `prod`, with an empty resource. Further
+            # ones use their release name as the resource to stay distinct, as in `prod/worker`.
             first = releases.get((release.environment, ""), release)
             if first.release_name != release.release_name:
                 release = replace(release, resource=release.release_name)
@@ -121,7 +118,7 @@ def _describe_missed_values(chart: str, missed: Sequence[str]) -> Ambiguity:
         f"Do you deploy {chart or 'the chart'} with {join_names(missed)}? Your CI "
         "seems to, but this plan doesn't have those values."
     )
-    # For a chart at the root, "" would match every change in the repository.
+    # It's shown if `paths` change. A chart at the root ("") would match all, so use its templates.
     return Ambiguity(text, paths=(chart or "templates", *missed), source=chart)
 
 

@@ -5,7 +5,7 @@ Template expressions and variables become `*`, so `path: apps/${STAGE}/web` yiel
 The searches also return values that aren't paths. Callers keep only those that exist.
 
 The text is untrusted, so the patterns limit backtracking with bounded (`{0,300}`) and possessive
-(`*+`, `++`) repetition.
+(`*+`, `++`) repetition. Text that exceeds a bound isn't recognized.
 """
 
 import json
@@ -125,7 +125,7 @@ def _read_object(kind: str, simplified: str) -> GitOpsObject:
         )
 
     all_paths = _find_deployed_paths(kind, simplified)
-    # `apps/*` is a useful glob, but `*` and `*/*` would match everything.
+    # Drop the globs without a literal name, such as `*/*`, because they would match everything.
     paths = [path for path in all_paths if "*" not in path or re.search(r"\w", path)]
     revisions = find_values("targetRevision", simplified)
     return GitOpsObject(

@@ -1,6 +1,6 @@
 """Run discovery on one checkout, or on the base and the head of a change.
 
-The result is a list of *targets*, each a path to plan in one environment and one revision, and of
+The result has *targets*, each one deployment on one resource such as `web` on `prod-eu`, and
 *ambiguities*, the guesses that a person should confirm. Discovery treats the files of both
 revisions as one tree, so that a target gets the same tool and names in each (ADR 25).
 """
@@ -16,6 +16,7 @@ from foretell.discovery.declared import build_declared_targets
 from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
+from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
 from foretell.discovery.roots import find_roots
@@ -79,12 +80,12 @@ def discover_repository(
     declared = build_declared_targets(
         builder,
         guessed_paths=[target.path for target in guessed.targets],
-        revision_apps=[AppList(revision.apps, graph.layout) for revision in revision_settings],
+        revision_apps=[AppList(model.apps, graph.layout) for model in revision_settings],
     )
     app_targets = [*guessed.targets, *declared]
     proposals = propose_entries(files, app_targets)
 
-    # These two steps compare the names from the paths, before missing ones are filled in.
+    # Steps that compare the names in paths must precede `assign_unique_names`, which changes them.
     unnamed = keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
     unnamed = share_cluster_secrets(unnamed, graph)
     named = assign_unique_names(unnamed, origin.name)
@@ -96,7 +97,7 @@ def discover_repository(
         *_list_removal_ambiguities(targets, files),
         *proposals.ambiguities,
     ]
-    detected = {"repo_aliases": aliases.urls, "branch": origin.choose_branch(settings)}
+    detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
         targets=targets,
         settings=settings.model_copy(update=detected),
@@ -127,7 +128,7 @@ class DiscoveredRepository:
     proposals: EntryProposals
     stacks: RepositoryStackFinder
 
-    def describe(self, revision: int) -> DiscoveredItems:
+    def describe(self, revision: RevisionIndex) -> DiscoveredItems:
         """Return the inventory items of `BASE` or `HEAD`."""
         targets = [target for target in self.targets if target.revision == revision]
         enabled = [target for target in targets if is_enabled(target, self.settings)]
@@ -174,7 +175,7 @@ def _choose_stack_lists(
     files: RepositoryFiles, settings: DiscoveryModel, revision_settings: Sequence[DiscoveryModel]
 ) -> list[StackListModel]:
     """Return each revision's own list if all have one, or else the trusted list, if any."""
-    stack_lists = [revision.stacks for revision in revision_settings if revision.stacks]
+    stack_lists = [model.stacks for model in revision_settings if model.stacks]
     if len(stack_lists) == len(files.revisions):
         return stack_lists
     return [settings.stacks] * len(files.revisions) if settings.stacks else []
@@ -182,7 +183,8 @@ def _choose_stack_lists(
 
 def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
     for directory, stacks_by_revision in finder.stacks.items():
-        # Both revisions get the newest line. If it differed, the stack would count as changed.
+        # Messages quote this line of YAML. Both revisions get the newest one, because a difference
+        # would make the stack count as changed.
         line = format_directory_line(directory, stacks_by_revision[max(stacks_by_revision)])
         for revision, stacks in stacks_by_revision.items():
             for stack in stacks:

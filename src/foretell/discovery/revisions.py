@@ -1,6 +1,6 @@
 """Load the inventory files (`foretell.yaml`) of a change's base and head.
 
-The targets depend on which revisions list `deployments`:
+The applications and Terraform modules to plan depend on which revisions list them as `deployments`:
 
     both       each uses its own list
     one        both use that list, so switching to or from discovery is no change
@@ -10,17 +10,14 @@ Nothing here runs a tool, or opens a file outside the two checkouts and their in
 """
 
 import os
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.inventory.load import (
-    InstalledAgents,
-    LoadedInventory,
-    load_inventory,
-)
+from foretell.inventory.load import InstalledAgents, LoadedInventory, load_inventory
 from foretell.inventory.load.check import find_targets
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import open_checkouts
@@ -48,45 +45,59 @@ def read_inventories(
     origin: RepositoryOrigin,
     *,
     agents: InstalledAgents | None = None,
-    uses_head_settings: bool = False,
+    trusts_head: bool = False,
 ) -> RevisionInventories:
     """Return the inventories of both revisions. Raises InvalidRequest if one is invalid.
 
     Args:
         agents: If given, the head's agent configs are validated against them.
-        uses_head_settings: Trust the head: use its `discovery` settings, and give credentials to
-            its new Terraform stacks. That also happens if the base has no inventory.
+        trusts_head: Use the head's `discovery` settings, and give credentials to its new Terraform
+            stacks, as for uncommitted local edits. A base without an inventory has the same effect.
     """
     new = load_revision(head, agents)
-    old = load_revision(base)
-    notes = [f"warning: {warning}" for warning in list_load_warnings(new, head)]
-    if base.inventory is None and head.inventory is not None:
-        notes.append(f"{base.name} has no {head.inventory.name} yet, so both sides use the new one")
-        if new.lists_deployments:
-            old = _omit_missing_deployments(new, head.directory, base.directory)
-            return RevisionInventories(old, new, notes=tuple(notes))
-        old = new
-    for name in _find_changed_policies(old, new):
-        notes.append(f"policy {name} changed: using the version at {base.name}, plus any new rules")
+    is_first_inventory = base.inventory is None and head.inventory is not None
+    old = new if is_first_inventory else load_revision(base)
+    notes = list(_list_notes(base, head, old, new))
 
-    if old.lists_deployments and not new.lists_deployments:
-        notes.append(f"{head.name} lists no deployments, so both sides use those of {base.name}")
+    if is_first_inventory and new.lists_deployments:
+        borrowed = _omit_missing_deployments(new, head.directory, base.directory)
+        return RevisionInventories(borrowed, new, notes=tuple(notes))
     if old.lists_deployments or new.lists_deployments:
         inventories = pair_listed_inventories(old, new, base.directory, head.directory)
         return replace(inventories, notes=tuple(notes))
 
-    settings = new.discovery if uses_head_settings else old.discovery
-    if new.inventory.agents:
-        notes.append("warning: `jobAgents` has no effect without `deployments`")
+    settings = new.discovery if trusts_head else old.discovery
     if differ_in_more_than_stacks(settings, new.discovery):
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
 
     files = open_checkouts(base.directory, head.directory)
     repository = discover_repository(files, origin, settings, (old.discovery, new.discovery))
-    if uses_head_settings or base.inventory is None:
+    if trusts_head or base.inventory is None:
+        # A newcomer is a stack that only the head puts into its environment. Clearing the flag
+        # gives it that environment's credentials.
         trusted_targets = [replace(target, is_newcomer=False) for target in repository.targets]
         repository = replace(repository, targets=trusted_targets)
     return add_discovered(RevisionInventories(old, new, notes=tuple(notes)), files, repository)
+
+
+def _list_notes(
+    base: RepositoryRevision, head: RepositoryRevision, old: LoadedInventory, new: LoadedInventory
+) -> Iterator[str]:
+    yield from (f"warning: {warning}" for warning in list_load_warnings(new, head))
+    if base.inventory is None and head.inventory is not None:
+        yield f"{base.name} has no {head.inventory.name} yet, so both sides use the new one"
+
+    new_policies = {policy.name: policy for policy in new.inventory.policies}
+    for policy in old.inventory.policies:
+        name = policy.name
+        if name in new_policies and new_policies[name] != policy:
+            yield f"policy {name} changed: using the version at {base.name}, plus any new rules"
+
+    if not new.lists_deployments:
+        if old.lists_deployments:
+            yield f"{head.name} lists no deployments, so both sides use those of {base.name}"
+        elif new.inventory.agents:
+            yield "warning: `jobAgents` has no effect without `deployments`"
 
 
 def load_revision(
@@ -108,15 +119,6 @@ def list_load_warnings(loaded: LoadedInventory, revision: RepositoryRevision) ->
 
 def _make_relative(problem: object, revision: RepositoryRevision) -> str:
     return str(problem).replace(f"{revision.directory}/", "")
-
-
-def _find_changed_policies(base: LoadedInventory, head: LoadedInventory) -> list[str]:
-    head_policies = {policy.name: policy for policy in head.inventory.policies}
-    return [
-        policy.name
-        for policy in base.inventory.policies
-        if policy.name in head_policies and head_policies[policy.name] != policy
-    ]
 
 
 def differ_in_more_than_stacks(base: DiscoveryModel, head: DiscoveryModel) -> bool:

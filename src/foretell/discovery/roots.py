@@ -150,6 +150,11 @@ class _Role(NamedTuple):
 def _classify_deployer(
     graph: SourceGraph, path: str, reach: Reach, parts: set[str], earlier: _Deployers
 ) -> _Role:
+    """Return the role from the first matching rule.
+
+    The certain cases come before guesses, so that they raise no question. Among the guesses, only
+    the bootstrap rule must stay first, since it leaves the deployed paths free to become roots.
+    """
     if path in earlier.clusters:
         return _Role(is_root=True)
     if path in parts and _has_deployed_reader(graph, path, earlier):
@@ -157,7 +162,6 @@ def _classify_deployer(
     if _is_deployed_in_all_revisions(graph, path, earlier):
         return _Role(is_root=False)
 
-    # The cluster or chart that it installs is the better root.
     if not reach.paths.isdisjoint(earlier.clusters) or _only_installs_app_of_apps(graph, path):
         return _Role(claims_paths=False, unused_because="it seems to bootstrap a cluster")
     # For example `apps/draft/sync.yaml`, which no cluster lists.
@@ -230,7 +234,7 @@ def _select_leaves(
     for path in leaves:
         if path in layout.helmfiles.paths:
             continue
-        if is_base_of_other_environment(graph, path):
+        if is_base_of_other_environment(graph, path):  # overrides both guesses below
             roots.append(path)
         elif is_within(path, managed):
             reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"

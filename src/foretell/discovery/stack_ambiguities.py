@@ -1,7 +1,7 @@
 """Explain why a Terraform stack isn't planned, and suggest the settings that would change that.
 
-A *stack* is a root module with one workspace and one set of variables. Planning it runs code with
-credentials. So Terraform is opt-in, and a stack with an uncertain configuration isn't planned.
+A *stack* is a root module with one Terraform workspace and set of variables. Planning it runs code
+with credentials. So Terraform is opt-in, and a stack with an uncertain configuration isn't planned.
 """
 
 from collections import defaultdict
@@ -38,7 +38,7 @@ def list_terraform_ambiguities(
                 stacks_by_text[text].append(stack)
 
     for text, affected in stacks_by_text.items():
-        # A list of stacks replaces all guesses, so a new one has to be complete.
+        # `discovery.stacks` turns detection off, so suggest all stacks unless it already exists.
         entries = finder.entries
         if settings.stacks:
             directories = [stack.path or "." for stack in affected]

@@ -211,7 +211,7 @@ def _match_path(use: SourceUse, path: str) -> _PathMatch:
 
 
 def _get_deployer_name(use: SourceUse) -> str:
-    return use.deployer.rpartition("/")[2]  # `web` in `Application/web`
+    return use.deployer.rpartition("/")[2]  # `web` in `Application/argocd/web`
 
 
 def _make_source_for_deployers(
@@ -225,14 +225,14 @@ def _make_source_for_deployers(
     suggestion = ""
     problems: dict[str, str] = {}  # by deployer
     for use in uses:
-        assert use.diagnostic
+        assert use.diagnostic  # every unfollowed deployer has one
         problems.setdefault(use.deployer, use.diagnostic.detail)
         # An entry in `discovery.apps` is more useful than a made-up list of Argo CD's clusters.
         prefers_entry = can_be_listed and use.diagnostic.reason is Reason.UNKNOWN_CLUSTERS
         if not suggestion and not prefers_entry:
             suggestion = use.diagnostic.suggestion
 
-    # They track another branch or a tag, whose name isn't a template.
+    # `revision` is set if a deployer tracks another branch or a tag. A template simplifies to `*`.
     if all(use.revision and "*" not in simplify(use.revision) for use in uses):
         reason = f"and {describe_revisions(uses)}"
     else:

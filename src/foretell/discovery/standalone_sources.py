@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.layout import is_skipped
+from foretell.discovery.layout import RevisionIndex, is_skipped
 from foretell.discovery.names import shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
@@ -50,12 +50,13 @@ class StandaloneSource:
         """The target to plan. Its path is its name, so it can't be mistaken for a real one."""
         guess = self.guess
         path = self.new_path or guess.path or "."
+        # Unlike `HELM`, `APP_OF_APPS` also follows any Flux or Argo CD objects in the output.
         tool = Tool.APP_OF_APPS if guess.tool is Tool.HELM else guess.tool
         environment = shorten(guess.environment or ASSUMED)
         return replace(
             guess,
             tool=tool,
-            deployment=tool,
+            deployment=tool,  # one deployment for each tool; reports show `report_names` instead
             environment=environment,
             resource=f"{path} ({environment})" if guess.files else path,
             report_names=TargetNames(self.application, guess.resource or guess.environment),
@@ -93,7 +94,7 @@ def collect_sources(
     Args:
         splits_applications: Report each Flux or Argo CD application of a source separately.
     """
-    distinct: dict[tuple[object, ...], StandaloneSource] = {}
+    distinct: dict[tuple[RevisionIndex, tuple[str, ...]], StandaloneSource] = {}
     for source in sources:
         distinct.setdefault((source.target.revision, source.target.names), source)
 
@@ -101,9 +102,9 @@ def collect_sources(
     are_too_many = len({source.target.names for source in distinct.values()}) > _MAX_TARGETS
     chosen = [] if are_too_many else list(distinct.values())
 
-    settings = settings.model_copy(update={"repo_aliases": aliases.urls, "overrides": {}})
+    settings = settings.model_copy(update={"repo_aliases": aliases.setting, "overrides": {}})
 
-    def describe(revision: int) -> DiscoveredItems:
+    def describe(revision: RevisionIndex) -> DiscoveredItems:
         targets = [source.target for source in chosen if source.guess.revision == revision]
         items = describe_targets(targets, settings, aliases.assumed)
         for agent in items.content["jobAgents"]:

@@ -77,7 +77,7 @@ _COMMENTS = {
 }
 """The comment above each key of a `Suggestion`. Only these keys are written, in this order."""
 _BLOCK_LEVELS = {"apps": 2, "stacks": 2, "overrides": 1, "plugins": 1}
-"""How many levels of maps are always in block style. With 2, each path gets its own line."""
+"""How many levels of maps are always in block style. The 2 for `apps` includes `apps.paths`."""
 
 
 def declare_path(path: str, entry: AppEntry) -> Suggestion:

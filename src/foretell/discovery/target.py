@@ -1,10 +1,11 @@
-"""The result of discovery: one path to plan, in one environment and one revision."""
+"""The result of discovery: a target in one revision, with the path that renders it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.terraform.variants import StackVariant
 from foretell.model.names import TargetNames
 
@@ -50,7 +51,7 @@ class DiscoveredTarget:
         report_names: The application and destination to show, if they replace `names` in reports.
     """
 
-    revision: int
+    revision: RevisionIndex
     tool: Tool
     path: str
     deployment: str

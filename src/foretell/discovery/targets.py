@@ -1,13 +1,14 @@
 """Build the targets of one path, by guessing its tool, names and environments.
 
-A *target* is a path to plan in one environment and one revision. In each revision:
+A *target* is one deployment (an application) on one resource (a cluster). A `DiscoveredTarget` is a
+target in one revision, with the path that renders it. In each revision:
 
-    web/overlays/prod/eu    one target: deployment web, environment prod, cluster eu
+    web/overlays/prod/eu    one target: deployment web, environment prod, resource eu
     charts/web              one for values-staging.yaml, and one for values-prod.yaml
     helmfile.yaml           one for each environment that it defines
 
-Each guess is made once for both revisions (ADR 25). Otherwise it could differ between them, and
-look like a change.
+The targets of the base and the head are paired by name, and one without a partner is reported as
+created or deleted. So each guess considers both revisions, and applies to both (ADR 25).
 """
 
 import posixpath
@@ -21,7 +22,7 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
-from foretell.discovery.layout import RepositoryLayout, read_layout
+from foretell.discovery.layout import RepositoryLayout, RevisionIndex, read_layout
 from foretell.discovery.names import (
     PathNames,
     is_generic,
@@ -48,8 +49,7 @@ def build_graph(
     """Return the graph and the URLs of the repository whose remote is `url`."""
     layout = read_layout(files)
     aliases = RepositoryAliases(layout, url, settings)
-    values_files = find_values_files(layout)
-    return SourceGraph(layout, aliases, values_files), aliases
+    return SourceGraph(layout, aliases, find_values_files(layout)), aliases
 
 
 def build_targets_at(
@@ -92,7 +92,7 @@ class PathTargetBuilder:
         return matches_any(path, self.settings.exclude) or self.apps.is_undeployed(path)
 
     def build(self, path: str) -> GuessedTargets:
-        """Return the targets of a helmfile, chart, Jsonnet program, directory or manifest."""
+        """Return a path's targets. The first matching kind wins, and the last accepts any path."""
         if path in self.layout.helmfiles.roots:
             return GuessedTargets(self._build_helmfile(path))
         if path in self.layout.charts and path not in self.layout.kustomizations:
@@ -117,7 +117,8 @@ class PathTargetBuilder:
         chart_name = _read_chart_name(files, chart)
         names = _name_chart(chart, chart_name)
         release_name = make_slug(chart_name or names.deployment)
-        tool = Tool.APP_OF_APPS if self.graph.list_objects(chart) else Tool.HELM
+        gitops_objects = self.graph.list_objects(chart)
+        tool = Tool.APP_OF_APPS if gitops_objects else Tool.HELM
 
         values = EnvironmentFiles(files, chart, self._list_values_files(chart))
         environments_by_revision = {
@@ -125,9 +126,9 @@ class PathTargetBuilder:
             for revision in files.list_revisions(posixpath.join(chart, "Chart.yaml"))
         }
         has_values_files = any(environments_by_revision.values())
-        # Without its own values, production may run on the defaults. All revisions must have them,
-        # or adding `values-prod.yaml` would look like the removal of a target.
-        has_production_values = all(
+        # Production may run on the chart's defaults, so plan them unless every revision has values
+        # for it. If each revision decided alone, adding `values-prod.yaml` would delete a target.
+        plans_defaults = not all(
             any(map(is_production, environments))
             for environments in environments_by_revision.values()
         )
@@ -135,7 +136,7 @@ class PathTargetBuilder:
         targets = []
         for revision, environments in environments_by_revision.items():
             target = replace(make_target(revision, tool, chart, names), release_name=release_name)
-            if not has_production_values:
+            if plans_defaults:
                 targets.append(replace(target, is_beside_values_files=has_values_files))
             for environment, values_files in environments.items():
                 targets.append(replace(target, environment=environment, files=values_files))
@@ -146,7 +147,8 @@ class PathTargetBuilder:
         for file in self.graph.values_files.get(chart, ()):
             if matches_any(file, self.settings.exclude):
                 continue
-            # `charts/web: [prod]` keeps its values files in spite of `charts: []`.
+            # In `discovery.apps`, `charts: []` marks all files below `charts` as not deployed. That
+            # doesn't apply if the chart is listed as deployed, as in `charts/web: [prod]`.
             if chart not in self.apps.deployed and self.apps.is_undeployed(file):
                 continue
             # Outside the chart, a file that Flux or Argo CD deploys belongs to that application.
@@ -184,7 +186,7 @@ class PathTargetBuilder:
             tool = Tool.KUSTOMIZE
         elif kustomization:
             # The change adds or removes the kustomization, and `MANIFESTS` renders both forms.
-            # But a revision that has only subdirectories here doesn't have the same target.
+            # A revision gets a target only if it has the kustomization or YAML directly in `path`.
             revisions = files.list_revisions(kustomization)
             for child in files.list_children(path):
                 if child in files.files and child.endswith((".yaml", ".yml")):
@@ -194,7 +196,9 @@ class PathTargetBuilder:
         return [make_target(revision, tool, path, names) for revision in revisions]
 
 
-def make_target(revision: int, tool: Tool, path: str, names: PathNames) -> DiscoveredTarget:
+def make_target(
+    revision: RevisionIndex, tool: Tool, path: str, names: PathNames
+) -> DiscoveredTarget:
     return DiscoveredTarget(
         revision,
         tool,

@@ -35,6 +35,7 @@ from foretell.model.diagnostic import AssumptionKind, make_suggestion
 from foretell.model.evidence import SourceUse
 from foretell.text.paths import join
 
+_NO_VALUES_FILES: tuple[str, ...] = ()
 _NOT_DEPLOYED: AppEntry = []
 """The `discovery.apps` entry that confirms that a kustomization is only a base."""
 
@@ -76,7 +77,7 @@ class _SourceFinder:
         """Yield a source for each revision of each unplanned render of a file."""
         deployed = self._collect_deployed_paths(uses)
         for path in sorted(self._graph.find_all_readers(file)):
-            if self._is_renderable(path) and not self._is_deployment_known(path, deployed):
+            if self._is_renderable(path) and not self._is_accounted_for(path, deployed):
                 yield from self._list_renders(path, uses)
 
     def list_moved_sources(
@@ -90,7 +91,7 @@ class _SourceFinder:
         removed: list[DiscoveredTarget] = []
         added: list[DiscoveredTarget] = []
         for path in readers & kustomizations:
-            if is_skipped(f"{path}/") or self._is_deployment_known(path, deployed):
+            if is_skipped(f"{path}/") or self._is_accounted_for(path, deployed):
                 continue
             guesses = self._builder.build(path).targets
             revisions = [guess.revision for guess in guesses]
@@ -126,12 +127,12 @@ class _SourceFinder:
         is_in_both = all(not revision.files.isdisjoint(markers) for revision in revisions)
         return is_in_both and not is_skipped(markers[0])
 
-    def _is_deployment_known(self, path: str, deployed: Set[str]) -> bool:
+    def _is_accounted_for(self, path: str, deployed: Set[str]) -> bool:
         """Return whether a path is excluded, deployed, or included by a deployed path."""
         if path in deployed or self._builder.is_excluded(path):
             return True
 
-        # If a deployed staging overlay includes the production one, that may be deployed as well.
+        # An exception to the rule below: `prod` may be deployed itself, even if `staging` uses it.
         if is_included_overlay(self._graph, path):
             return False
 
@@ -146,7 +147,7 @@ class _SourceFinder:
         one_per_revision = {guess.revision: guess for guess in guesses}
 
         entry = _NOT_DEPLOYED
-        values_choices: list[tuple[str, ...]] = [()]
+        values_choices = [_NO_VALUES_FILES]
         if guesses[0].is_chart:
             entry = make_entry(guesses)
             values_choices += [(file,) for file in self._list_values_files(path)]

@@ -83,7 +83,7 @@ def _may_be_for_only_chart(file: str, chart: str) -> bool:
         return False
 
     # Accept `prod-values.yaml`, `deploy/prod-values.yaml` and `ops/helm-values/prod.yaml`,
-    # but not `spec/expected_values.yml`.
+    # but not `spec/expected_values.yml`. Only the top two directories count as evidence.
     if not directories:
         return True
     top_directory = directories[0]
@@ -193,12 +193,12 @@ def _guess_shared_files(
         if not possible_users:
             continue
 
-        # If `values-base.yaml` has `site: base`, just as `values-dev.yaml` has `site: dev`,
-        # it's an ordinary environment.
+        # A file is an ordinary environment if it contains its own name, as the sampled files do:
+        # `site: base` in `values-base.yaml`, like `site: dev` in `values-dev.yaml`.
         if all(name in find_words(files.read(path)) for path, name in (file, *sample)):
             continue
 
-        # `base` can be a site next to `harbor` and `summit`, but hardly next to `dev` and `prod`.
+        # `base` is shared only next to a stage like `dev`. Next to `harbor`, it may name a place.
         is_site = file.name == "base" and not any(map(is_stage, possible_users))
         is_loaded = is_shared(file.name) and not is_site
         if is_loaded:

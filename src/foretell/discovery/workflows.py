@@ -25,7 +25,7 @@ from foretell.text.paths import join, list_parents
 
 _LITERAL_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 """A release name or namespace without a variable. Helm allows 53 characters for a release."""
-_LITERAL_KEY = re.compile(r"\w++(?>\.\w++)*+")
+_LITERAL_KEY = re.compile(r"\w++(?>\.\w++)*+")  # such as `ingress.enabled`
 _YAML_SUFFIXES = (".yaml", ".yml")
 
 
@@ -95,7 +95,7 @@ def _guess_environment(values_files: Sequence[str], namespace: str | None) -> st
 
 
 def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> _ValuesOption:
-    pattern = pattern.removeprefix("*/")  # the directory of the checkout, or of the chart
+    pattern = pattern.removeprefix("*/")  # a leading variable, as in `$CHART_DIR/prod.yaml`
     if not pattern.endswith(_YAML_SUFFIXES):
         return _ValuesOption()
 

@@ -94,7 +94,7 @@ async def read_local_change(
         RepositoryRevision(head.revision, head.directory, files.head),
         origin,
         agents=find_installed_agents(settings),
-        uses_head_settings=files.has_uncommitted_edits,
+        trusts_head=files.has_uncommitted_edits,
     )
     for note in inventories.notes:
         log(note)

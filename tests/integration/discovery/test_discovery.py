@@ -418,7 +418,7 @@ def test_a_change_cannot_exclude_itself(discover: Discover) -> None:
     files = {**CHART, "foretell.yaml": "discovery:"}
     edits = {"foretell.yaml": "discovery: {exclude: [charts]}"}
     assert list_paths(discover(files, edits)) == ["charts/web"]
-    assert list_paths(discover(files, edits, uses_head_settings=True)) == []
+    assert list_paths(discover(files, edits, trusts_head=True)) == []
 
 
 @pytest.mark.parametrize(("base", "head"), [("", LISTED), (LISTED, ""), (LISTED, None)])

@@ -165,7 +165,7 @@ def test_credentials_go_only_to_the_directories_that_the_base_has_in_their_envir
     files["foretell.yaml"] = GUESSES_WITH_ROLE
     guesses = read_guesses(discover(files, edits).head).values()
     assert any("the credentials of prod" in item.ambiguity for item in guesses) is is_denied
-    assert not discover(files, edits, uses_head_settings=True).newcomers
+    assert not discover(files, edits, trusts_head=True).newcomers
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ class AtlantisProject:
     """A project, with the settings from its workflow.
 
     Attributes:
-        name: Distinguishes the projects of one directory. May be empty.
+        name: Distinguishes a directory's projects. Empty for the only one in the default workspace.
         unsupported_settings: Settings that affect the plan but aren't reproduced, like `-target`.
     """
 
@@ -92,7 +92,7 @@ class AtlantisProject:
                     values[key] = value
                 case "backend-config" if not equals_sign:
                     backend_files.append(join(directory, flag.argument))
-                # Drop `env=TOKEN`: no backend has that key, and Foretell would resolve the secret.
+                # Drop a pair like `env=TOKEN`, which Foretell would replace with the secret $TOKEN.
                 case "backend-config" if not read_secret_reference({key: value}):
                     backend_values[key] = value
 

@@ -1,6 +1,6 @@
 """Detect and name the stacks of a directory that `discovery.stacks` doesn't list.
 
-A directory has one stack for each *variant*: a workspace with its variables and backend files.
+A directory has one stack for each *variant*: a Terraform workspace with its input files.
 Variants come from `atlantis.yaml` as far as it specifies them, and the rest is guessed. With
 `{dir: db, workspace: prod}`, the workspace is certain, and `db/prod.tfvars` is matched by its name.
 A doubtful variant gets an *ambiguity*, a question that the user must resolve before it's planned.
@@ -10,6 +10,7 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import replace
 
+from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.names import PathNames, is_stage
 from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, AtlantisConfig
 from foretell.discovery.terraform.directories import StackDirectories
@@ -34,8 +35,7 @@ class StackDetector:
         self._atlantis = atlantis_by_revision
         self._guesser = guesser
 
-    def list_stacks(self, directory: str, revision: int) -> list[FoundStack]:
-        """Return the stacks of a directory in the revision with this index."""
+    def list_stacks(self, directory: str, revision: RevisionIndex) -> list[FoundStack]:
         path_names = self._directories.read_names(directory)
         variants = self._list_variants(directory, revision)
 
@@ -46,13 +46,14 @@ class StackDetector:
             stacks.append(FoundStack(directory, names, checked))
         return stacks
 
-    def _list_variants(self, directory: str, revision: int) -> list[StackVariant]:
+    def _list_variants(self, directory: str, revision: RevisionIndex) -> list[StackVariant]:
+        """Use the first source that applies: Terragrunt, an Atlantis workflow, or guesses."""
         if self._directories.is_unit(directory):
             return [StackVariant()]  # Terragrunt sets the inputs and the backend itself
 
         atlantis = self._atlantis[revision]
         is_base_project = directory in self._atlantis[BASE].projects
-        if atlantis.error:
+        if atlantis.error:  # checked first, or an invalid file would seem to remove its projects
             # Use the base's projects if it has any, which implies that its file is valid.
             variants = self._list_variants(directory, BASE) if is_base_project else [StackVariant()]
             text = f"How does Atlantis plan it? Foretell can't read {atlantis.error}."

@@ -10,7 +10,7 @@ import posixpath
 import re
 from functools import cached_property
 
-from foretell.discovery.layout import RepositoryLayout, is_skipped
+from foretell.discovery.layout import RepositoryLayout, RevisionIndex, is_skipped
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
 from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES
@@ -31,7 +31,7 @@ class StackDirectories:
         self.files = layout.files
         self.units = layout.units
         self._root_modules = layout.root_modules - layout.units.managed
-        self._called_modules: dict[tuple[str, int], list[str]] = {}
+        self._called_modules: dict[tuple[str, RevisionIndex], list[str]] = {}
 
     @cached_property
     def likely(self) -> set[str]:
@@ -72,17 +72,17 @@ class StackDirectories:
         """Return whether any revision has Terraform or Terragrunt code in a directory."""
         return bool(self.list_revisions(directory))
 
-    def list_revisions(self, directory: str) -> list[int]:
+    def list_revisions(self, directory: str) -> list[RevisionIndex]:
         """Return the revisions in which a directory has code, oldest first."""
         if directory in self.units.revisions:
             return sorted(self.units.revisions[directory])
-        revisions: set[int] = set()
+        revisions: set[RevisionIndex] = set()
         for path in self.files.list_children(directory):
             if path.endswith((*CONFIGURATION_SUFFIXES, *UNIT_FILES)):
                 revisions |= self.files.list_revisions(path)
         return sorted(revisions)
 
-    def read_code(self, directory: str, revision: int) -> dict[str, str]:
+    def read_code(self, directory: str, revision: RevisionIndex) -> dict[str, str]:
         """Return the text of the files that Terraform loads from a directory, by name."""
         tree = self.files.revisions[revision]
         texts = {}
@@ -92,11 +92,10 @@ class StackDirectories:
                 texts[posixpath.basename(path)] = content.decode("utf-8-sig", "replace")
         return texts
 
-    def has_backend(self, directory: str, revision: int) -> bool:
-        """Return whether the code has a backend block."""
+    def has_backend(self, directory: str, revision: RevisionIndex) -> bool:
         return any(map(_BACKEND.search, self.read_code(directory, revision).values()))
 
-    def find_modules(self, directory: str, revision: int) -> set[str]:
+    def find_modules(self, directory: str, revision: RevisionIndex) -> set[str]:
         """Return the directory, and the local modules that it calls at any depth."""
 
         def list_called(module: str) -> list[str]:

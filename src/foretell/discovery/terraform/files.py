@@ -27,6 +27,7 @@ from foretell.terraform.graph.configuration import (
 )
 from foretell.text.paths import list_parents
 
+# `prod.hcl` or `backend/prod.conf`. The bound limits backtracking on untrusted paths.
 _MAY_BE_BACKEND = re.compile(r"\.hcl$|backend.{0,100}\.(?:conf|config|tfvars|tfvars\.json)$")
 _EXTENSION = re.compile(r"(?:\.\w++\.tfbackend|(?:\.auto)?\.tfvars(?:\.json)?|\.\w++)$")
 """Includes compound extensions, as in `prod.s3.tfbackend` and `prod.auto.tfvars.json`."""
@@ -41,7 +42,7 @@ _LOCATION_KEYS = {"address", "bucket", "conn_str", "key", "path", "prefix", "sto
 """Backend settings that locate a state."""
 _EXAMPLE = re.compile(r"(?i)(?:^|[._-])(?:example|sample|template|dist)s?[._-]")
 _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
-"""A top-level `size =` in HCL (group 1), or a barely indented `"size":` in JSON (group 2)."""
+"""A top-level `size =` in HCL (group 1), or a JSON `"size":` indented by at most four (group 2)."""
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
 

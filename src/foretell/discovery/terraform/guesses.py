@@ -1,4 +1,4 @@
-"""Guess the workspaces and files with which a Terraform root module is planned.
+"""Guess the Terraform workspaces and the files with which a root module is planned.
 
     db/
     ├── main.tf          uses `terraform.workspace`
@@ -15,6 +15,7 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import cached_property
 
+from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.names import is_stage
 from foretell.discovery.terraform.directories import StackDirectories, is_automatic
 from foretell.discovery.terraform.files import StackFile, find_stack_files, list_assigned
@@ -24,8 +25,8 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
 
-_UNNAMED_USE = WorkspaceUse()
-"""The module uses workspaces, but its code names none."""
+_NO_ENVIRONMENT = ""
+"""The name of a variant that is for no particular environment, and uses the default workspace."""
 
 
 class VariantGuesser:
@@ -40,7 +41,7 @@ class VariantGuesser:
         self._exclude = exclude
 
     def guess(
-        self, directory: str, revision: int, atlantis_workspaces: Sequence[str]
+        self, directory: str, revision: RevisionIndex, atlantis_workspaces: Sequence[str]
     ) -> list[StackVariant]:
         """Return a module's variants. Workspaces in `atlantis.yaml` override those in its code."""
         files = self._select_files(directory, revision)
@@ -63,7 +64,7 @@ class VariantGuesser:
     def _files_by_module(self) -> Mapping[str, list[StackFile]]:
         return find_stack_files(self._files, self._modules) if self._modules else {}
 
-    def _select_files(self, directory: str, revision: int) -> list[StackFile]:
+    def _select_files(self, directory: str, revision: RevisionIndex) -> list[StackFile]:
         has_backend = self._directories.has_backend(directory, revision)
         selected = []
         for file in self._files_by_module.get(directory, ()):
@@ -78,7 +79,7 @@ class VariantGuesser:
     ) -> list[StackVariant]:
         """Return a variant for each environment that has files, or else a single unnamed one."""
         environments = _list_environments(files)
-        variants = [_make_variant(name, files) for name in environments or [""]]
+        variants = [_make_variant(name, files) for name in environments or [_NO_ENVIRONMENT]]
 
         unclear_paths = []
         for name in environments:
@@ -92,12 +93,12 @@ class VariantGuesser:
     def _is_complete_environment(
         self, directory: str, name: str, files: Sequence[StackFile]
     ) -> bool:
-        """Return whether the files for `name` clearly make up an environment of their own."""
+        """Return whether `name` is clearly an environment. The first rule that applies decides."""
         named_files = [file for file in files if file.environment]
         own_files = [file for file in named_files if file.environment == name]
         other_files = [file for file in named_files if file.environment != name]
 
-        # Files must pair up. `production.tfvars` and `backend-prod.hcl` are each incomplete.
+        # Backend and variables files must pair up, unlike `backend-prod.hcl` and `live.tfvars`.
         if any(file.is_backend for file in named_files):
             has_backend = any(file.is_backend for file in own_files)
             has_variables = any(not file.is_backend for file in own_files)
@@ -114,42 +115,36 @@ class VariantGuesser:
         if any(file.environment.startswith(f"{name}-") for file in other_files):
             return False
 
-        # `eu.tfvars` and `us.tfvars` set the same variables. `dns.tfvars` and `tags.tfvars` don't.
+        # Environments (`eu`, `us`) have variables in common, whereas topics (`dns`, `tags`) don't.
         other_variables = list_assigned(self._files, (file.path for file in other_files))
         return is_stage(name) or not variables.isdisjoint(other_variables)
 
     def _guess_without_atlantis(
-        self, directory: str, revision: int, files: Sequence[StackFile]
+        self, directory: str, revision: RevisionIndex, files: Sequence[StackFile]
     ) -> list[StackVariant]:
         variants = self._group_by_environment(directory, files)
-        use = self._merge_workspace_uses(directory, revision)
-        if use is None:
-            return variants
-        if self._has_environment_files(directory):
-            return _assign_workspaces(variants, use.names)
 
-        # Only the code has names. The keys of `local.sizes[terraform.workspace]` are all possible
-        # workspaces, whereas `terraform.workspace == "prod"` leaves the others open.
-        by_workspace = _group_by_workspace(sorted(use.names), files)
-        if use.are_all:
-            return by_workspace
-        non_default = [variant for variant in by_workspace if variant.name]
-        return non_default + _flag_unknown_workspaces(variants, use.names)
-
-    def _merge_workspace_uses(self, directory: str, revision: int) -> WorkspaceUse | None:
-        """Return the workspace use of the module's oldest code, plus the names in `revision`.
-
-        Editing the code deletes no workspace, so a pull request can only add names.
-        """
+        # Editing the code deletes no workspace. So the oldest revision determines whether the
+        # module uses workspaces, and a pull request can only add names.
         oldest = min(self._directories.list_revisions(directory))
         old_use = self._read_workspace_use(directory, oldest)
         if old_use is None:
-            return None
+            return variants
         new_use = self._read_workspace_use(directory, revision) or old_use
-        return replace(old_use, names=old_use.names | new_use.names)
+        names_in_code = old_use.names | new_use.names
+        if self._has_environment_files(directory):
+            return _assign_workspaces(variants, names_in_code)
 
-    def _read_workspace_use(self, directory: str, revision: int) -> WorkspaceUse | None:
-        """Return the workspaces that a module's code names, or None if it doesn't use any."""
+        # Only the code has names. The keys of `local.sizes[terraform.workspace]` are all possible
+        # workspaces, whereas `terraform.workspace == "prod"` leaves the others open.
+        by_workspace = _group_by_workspace(sorted(names_in_code), files)
+        if old_use.are_all:
+            return by_workspace
+        non_default = [variant for variant in by_workspace if variant.name != _NO_ENVIRONMENT]
+        return non_default + _flag_unknown_workspaces(variants, names_in_code)
+
+    def _read_workspace_use(self, directory: str, revision: RevisionIndex) -> WorkspaceUse | None:
+        """Return None if a module doesn't use workspaces. It can use them without naming any."""
         code = self._directories.read_code(directory, revision)
         if use := find_workspace_use(code):
             return use
@@ -157,11 +152,13 @@ class VariantGuesser:
         # Ignore the names in a called module such as `../lib`, because other stacks call it too.
         for module in self._directories.find_modules(directory, revision):
             if find_workspace_use(self._directories.read_code(module, revision)):
-                return _UNNAMED_USE
+                return WorkspaceUse(names=frozenset())
 
         # This setting of the S3 backend only affects workspaces other than `default`.
         has_prefix = any("workspace_key_prefix" in text for text in code.values())
-        return _UNNAMED_USE if has_prefix and self._has_environment_files(directory) else None
+        if has_prefix and self._has_environment_files(directory):
+            return WorkspaceUse(names=frozenset())
+        return None
 
     def _has_environment_files(self, directory: str) -> bool:
         """Check all revisions, so that adding a first `qa.tfvars` destroys no workspace."""
@@ -170,7 +167,7 @@ class VariantGuesser:
 
 def _assign_workspaces(variants: list[StackVariant], names_in_code: Set[str]) -> list[StackVariant]:
     """Give each environment the workspace of the same name, unless there is reason for doubt."""
-    # With `dev.s3.tfbackend` and `prod.s3.tfbackend`, both may use the default workspace.
+    # Environments with backend files, like `dev.s3.tfbackend`, may all use the default workspace.
     if all(variant.name and variant.backend_files for variant in variants):
         if names_in_code == {DEFAULT_WORKSPACE}:
             return variants
@@ -195,7 +192,7 @@ def _list_environments(files: Sequence[StackFile]) -> list[str]:
 
 
 def _make_variant(environment: str, files: Sequence[StackFile]) -> StackVariant:
-    """Return a variant with the shared files, and with those of `environment` unless it's empty."""
+    """Return a variant with the files of `environment`, and the shared ones that name none."""
     used = [file for file in files if not file.environment or file.environment == environment]
     # In Terraform the last file wins, so shared files and outer directories come first.
     used.sort(key=lambda file: (bool(file.environment), file.path.count("/")))
@@ -217,10 +214,10 @@ def _group_by_workspace(
     for workspace in workspaces:
         # `prod.tfvars` also fits the workspace `shop-prod`.
         matches = [name for name in environments if f"-{workspace}".endswith(f"-{name}")]
-        variant = _make_variant(max(matches, key=len, default=""), files)
+        variant = _make_variant(max(matches, key=len, default=_NO_ENVIRONMENT), files)
         if not matches and has_unmatched_files:
             text = f"Which variables files does its workspace {workspace} get?"
             variant = variant.with_ambiguity(text, resolved_by=("varFiles",))
-        name = "" if workspace == DEFAULT_WORKSPACE else workspace
+        name = _NO_ENVIRONMENT if workspace == DEFAULT_WORKSPACE else workspace
         variants.append(replace(variant, name=name, workspace=workspace))
     return variants

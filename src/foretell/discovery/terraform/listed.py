@@ -8,7 +8,7 @@
           varFiles: [db.tfvars]
           environments: [dev, {name: prod/eu, workspace: europe}]
 
-A directory has one stack for each of its environments. `prod/eu` adds a *resource* name, which
+A directory has one stack for each of its environments. In `prod/eu`, the resource name `eu`
 distinguishes several stacks in `prod`. Options are templates. Those of an environment override
 those of its directory's entry, which override those at the top.
 """

@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.layout import RepositoryLayout
+from foretell.discovery.layout import RepositoryLayout, RevisionIndex
 from foretell.discovery.terraform.atlantis import read_atlantis_config
 from foretell.discovery.terraform.carry_over import carry_over_stacks
 from foretell.discovery.terraform.detected import StackDetector
@@ -45,8 +45,7 @@ class RepositoryStackFinder:
     template in a list raises InvalidRequest.
 
     Attributes:
-        stacks: The stacks to plan, by directory and then by revision index. A revision is missing
-            if it has no code in that directory.
+        stacks: The stacks to plan, by directory and then by each revision that has code there.
     """
 
     def __init__(
@@ -65,7 +64,7 @@ class RepositoryStackFinder:
             planned = {path for path in self._candidates if not matches_any(path, settings.exclude)}
         self.stacks = {directory: self._find_stacks(directory) for directory in sorted(planned)}
 
-    def _find_stacks(self, directory: str) -> dict[int, list[FoundStack]]:
+    def _find_stacks(self, directory: str) -> dict[RevisionIndex, list[FoundStack]]:
         stacks = {}
         for revision in self.directories.list_revisions(directory):
             if self._lists:
@@ -130,7 +129,7 @@ class RepositoryStackFinder:
         if any(other.names.environment == environment for other in listed):
             return True
 
-        # A new `live/prod/cache` is trusted if the base has `live/prod/db`.
+        # An environment's directory is trusted as a whole: `live/prod/db` admits `live/prod/cache`.
         return (_find_environment_directory(stack), environment) in self._base_environments
 
     @cached_property
@@ -186,7 +185,7 @@ class RepositoryStackFinder:
         for by_revision in self.stacks.values():
             for stack in by_revision.get(newest, ()):
                 for path in stack.variant.files:
-                    if path not in self._files.revisions[-1].files:
+                    if path not in self._files.revisions[newest].files:
                         yield (
                             f"discovery.stacks: {path} doesn't exist. A path starts in "
                             "the stack's directory, or with a leading / at the repository's root"
