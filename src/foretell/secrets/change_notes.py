@@ -37,13 +37,13 @@ def annotate_changes(secrets: Secrets, old: Any, new: Any, masked_old: Any, mask
 
 
 def _annotate(secrets: Secrets, old: _Value[Any], new: _Value[Any]) -> Any:
-    has_no_secrets = new.masked is new.real  # masking returns the same object in that case
-    if has_no_secrets or old.real is None or is_same_value(old.real, new.real):
+    has_secrets = new.masked is not new.real  # masking returns the same object if it finds none
+    if not has_secrets or old.real is None or is_same_value(old.real, new.real):
         return new.masked
     if new.masked == MASKED_VALUE:
         return _describe_change(old.real, new.real) if old.masked == MASKED_VALUE else new.masked
 
-    match (*old, *new):
+    match old.real, old.masked, new.real, new.masked:
         case dict(), dict(), dict(), dict():
             return _annotate_dict(secrets, old, new)
         case list(), list(), list(), list():
@@ -130,7 +130,8 @@ def _annotate_string(secrets: Secrets, old: _Value[str], new: _Value[str]) -> st
     new_lines = _mask_lines(secrets, new.real)
     annotated = "\n".join(_annotate_lines(_mask_lines(secrets, old.real), new_lines))
     if "\n".join(line.masked for line in new_lines) != new.masked:
-        # Only the new value is JSON or base64, for example. Masking it by line would miss secrets.
+        # Masking by line gave another result, as when only the new value is JSON. It may have
+        # missed a secret, so keep the original mask and add at most one note.
         hides_change = new.masked == old.masked or _CHANGED_PART in annotated
         return new.masked + _CHANGED_PART if hides_change else new.masked
     return annotated

@@ -15,7 +15,7 @@ frozenset({'plum7-harbor'})
 """
 
 import re
-from collections.abc import Hashable, Iterable
+from collections.abc import Iterable
 from functools import cache, partial
 from typing import Any, Final
 
@@ -57,6 +57,7 @@ class SecretCollection:
         object_names: Names that aren't collected from later documents.
         inputs: The Helm values and Flux variables that the documents were rendered from.
         untraced_values: Sensitive values that haven't been searched for `inputs` yet.
+        seen_strings, seen_secrets: Texts that are already collected, and needn't be parsed again.
     """
 
     def __init__(self, names: SecretNames, configured_secrets: Iterable[str]) -> None:
@@ -67,7 +68,7 @@ class SecretCollection:
         self.inputs = RenderInputs()
         self.untraced_values: set[str] = set()
         self.seen_strings: set[str] = set()
-        self.seen_secrets: set[Hashable] = set()
+        self.seen_secrets: set[tuple[str, str, bool]] = set()
 
         self.secrets = SecretSet(self.object_names)
         for secret in map(str.strip, configured_secrets):
@@ -171,10 +172,10 @@ class Collector(Walker):
                 self._collect_sensitive_text(text, key)
 
     def _collect_sensitive_text(self, text: str, key: str) -> None:
-        """Like `_collect_text`, but also keep two kinds of text that are otherwise exempt."""
+        """Like `_collect_text`, but also add webhook URLs and doubtful references as a whole."""
         subdomain = _SUBDOMAIN.match(text)
         is_webhook = subdomain and find_tokens(subdomain[1])  # `https://TOKEN.hooks.test`
-        if is_webhook or is_ambiguous_reference(text):  # `$ecret` may be no variable
+        if is_webhook or is_ambiguous_reference(text):  # `$ecret` may be a real password
             self._secrets.add_unfiltered(text)
         self._collect_text(text, key, is_under_secret_name=self.names.is_secret(key))
 
@@ -188,8 +189,8 @@ class Collector(Walker):
             return
         self._collection.seen_secrets.add((text, key, is_under_secret_name))
 
-        # A plain word is a secret in `password: infrastructure` and in `{name: PASSWORD, value:
-        # infrastructure}`, but not in `password: {team: infrastructure}`.
+        # A plain word is secret only if it's the direct value of a secret name: in `password: WORD`
+        # and `{name: PASSWORD, value: WORD}`, but not in `password: {team: WORD}`.
         is_password = is_under_secret_name and (key == "value" or self.names.is_secret(key))
         if is_common_value(text, is_password=is_password):
             return

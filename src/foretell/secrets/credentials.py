@@ -1,7 +1,7 @@
 """Find credentials by their format: tokens, private keys, and passwords in URLs and headers.
 
-To support another kind of token, add it to `_EXTRA_FORMATS`, and add examples to
-tests/unit/secrets/test_pattern_examples.py.
+To support another kind of token, add it anywhere in `_EXTRA_FORMATS`: every match is masked, so
+order doesn't matter. Add examples to tests/unit/secrets/test_pattern_examples.py.
 """
 
 import re
@@ -50,8 +50,9 @@ _EXTRA_FORMATS: Final = {
     # `archivist.terraform.io/v1/object/SECRET`, but not `example.com/v1/object/a`.
     "HCP Terraform download": r"archivist[\w.:-]*/v1/object/([^\s\"'<>]+)",
 }
-_MIN_TOKEN_LENGTH: Final = 16
+_MIN_TOKEN_LENGTH: Final = 16  # shorter texts aren't searched for these formats
 
+# Upper bounds such as `{1,2048}` keep Python's `re` fast on hostile text.
 # `postgres://user:password@host` or `https://TOKEN@host`, but not `https://host/a@b`.
 _URL_USER = re.compile(
     r"\b(?P<scheme>[A-Za-z][A-Za-z0-9+.-]{0,20})://(?P<userinfo>[^\s/?#'\"<>]{1,2048})@"
@@ -105,7 +106,7 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
     """Yield the spans of passwords in URLs, and of user names that may be tokens (HTTP, git)."""
     matches = list(_URL_USER.finditer(text))
 
-    # The lenient pattern could run from one URL into the next, so it only searches between them.
+    # `_UNESCAPED_PASSWORD` could run from one URL into the next, so it only searches between them.
     gap_starts = [0, *(match.end() for match in matches)]
     gap_ends = [*(match.start() for match in matches), len(text)]
     for start, end in zip(gap_starts, gap_ends, strict=True):

@@ -29,7 +29,7 @@ _URL = re.compile(r"(?:jdbc:)?[A-Za-z][A-Za-z0-9+.-]{0,20}://\S+")
 # Schemes whose path is a database name: `postgresql` or `mongodb+srv`, but not `https`.
 _DATABASE_SCHEME = re.compile("postgres|mysql|mariadb|mongodb")
 
-_SETTING_SEPARATORS: Final = (";", "\n", " ")
+_SETTING_SEPARATORS: Final = (";", "\n", " ")  # tried in order: `User Id=a;Pwd=b` has a space too
 # `User Id=app` or `export A=b`, but not the base64 `YQ==`.
 _SETTING = re.compile(
     r"\s*(?:export\s+)?(?P<key>[A-Za-z_][\w .-]{0,99})=(?!=)(?P<value>.*)", re.DOTALL
@@ -44,6 +44,8 @@ _ODBC_QUOTED = re.compile(r'\{([^{"]*)\}')
 
 def parse_fields(text: str) -> Any:
     """Return the fields of a text as a dict or list, or None if it has no known structure.
+
+    The first format that fits wins, so the strict ones go first. YAML accepts the most.
 
     >>> parse_fields("Server=db;Password=abc")
     {'Server': ['db'], 'Password': ['abc']}
@@ -126,7 +128,7 @@ def _parse_settings(text: str, separator: str) -> dict[str, list[str]] | None:
     if len(settings) < len(parts):
         return None
     if len(settings) == 1 and not _is_one_quoted_string(settings[0]["value"]):
-        return None  # `a=b` may be a password, and `a="b" c="d"` has another separator
+        return None  # a lone `a=b` may be a password, and `a="b" c="d"` must be split at spaces
 
     values_by_key: dict[str, list[str]] = {}
     for setting in settings:

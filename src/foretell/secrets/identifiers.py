@@ -3,7 +3,8 @@
 A parameter store marks all its values as sensitive, even `eu-west-1`. Masking every copy of such a
 value would make a plan unreadable, so copies of these identifiers are shown.
 
-Each pattern must match the whole text. Keep them narrow: a secret that matches one can leak.
+Each pattern must match the whole text. Keep them narrow, also in their lengths: a secret that
+matches one can leak. The order within each table doesn't matter.
 """
 
 import re
@@ -94,8 +95,8 @@ def is_public_identifier(text: str) -> bool:
         return True
 
     if _HOST_WITH_COMMON_TLD.fullmatch(text):
-        # A random label may be a token, except in the middle, where clouds generate them:
-        # `db.c9akciq32xyz.eu-west-1.rds.amazonaws.com`.
+        # A random label may be a token if it's the first or among the last three. Clouds generate
+        # those in between, as in `db.c9akciq32xyz.eu-west-1.rds.amazonaws.com`.
         labels = text.split(".")
         outer_labels = (labels[0], *labels[-3:])
         return not any(map(find_tokens, outer_labels))

@@ -20,7 +20,7 @@ from foretell.secrets.randomness import find_tokens, resembles_name
 from foretell.text.nested import get_field
 from foretell.text.yaml import load_documents
 
-_MAX_EMBEDDING_DEPTH = 3
+_MAX_EMBEDDING_DEPTH = 3  # levels of YAML inside a string, such as an inline patch
 # A line such as `salt: abc` or `SALT=abc`, but not `https://host`.
 _ASSIGNMENT = re.compile(r"""[ \t-]*+["']?(?P<key>[\w./-]++)["']?(?:: ++| ?= ?)(?P<value>.++)""")
 # Keys whose values may look random but are public: `imageTag` or `checksum/config`, but not `salt`.
@@ -35,7 +35,7 @@ _PUBLIC_ID = re.compile(
     """,
     re.VERBOSE,
 )
-# `q8Zt-1VnR-4kLw`, but not a sentence, a host or a URL.
+# A word that is long enough for `find_tokens`: `q8Zt-1VnR-4kLw`, but not a sentence or a URL.
 _ONE_WORD = re.compile(r"[\w+/=!@#$%^&*?~-]{11,}+")
 # `-` or `!`, but not the `+`, `/` and `=` of base64.
 _SYMBOL = re.compile(r"[!@#$%^&*?~-]")
@@ -90,11 +90,11 @@ def _find_random_parts(value: str) -> list[str]:
     """Return the tokens in a value, or the whole value if it's one word that contains a token."""
     without_ids = _PUBLIC_ID.sub("", value)
     tokens = find_tokens(without_ids)
-    if without_ids != value or not _ONE_WORD.fullmatch(value):
+    has_public_id = without_ids != value
+    if has_public_id or not _ONE_WORD.fullmatch(value):
         return tokens
 
-    # The groups of a UUID or a key such as `q8Zt-1VnR-4kLw-9XbC` are too short to classify, so join
-    # them first.
+    # Join the groups of a UUID or of `q8Zt-1VnR-4kLw-9XbC`: each is too short to look random.
     may_be_grouped = len(value) >= _MIN_GROUPED_LENGTH and any(map(str.isdigit, value))
     if may_be_grouped and not resembles_name(value):
         tokens += find_tokens(_SYMBOL.sub("", value))

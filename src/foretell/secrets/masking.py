@@ -60,17 +60,18 @@ _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
 
 
 class Secrets:
-    """The secrets of one target, such as a cluster or a Terraform workspace.
+    """The secrets of one application or Terraform module, on one cluster or Terraform workspace.
 
     Pass all of its documents to `collect` before masking any of them. Every method masks the
-    collected secrets, but only some also mask by name (`password: abc`) or format (`ghp_…`):
+    collected secrets, also in their escaped, hex and base64 forms. Only some also mask by name
+    (`password: abc`) or by format (`ghp_…`), or search gzipped blocks:
 
-                        by name   by format   in base64/gzip blocks   leaves readable
-        mask_value      yes       yes         yes                     kinds, field and object names
-        mask_manifest   yes       yes         yes                     also images, RBAC, ...
-        mask_text       no        yes         no
-        mask_copies     no        no          yes
-        mask_title      no        no          no                      secrets that look like names
+                        by name             by format   in gzip   leaves readable
+        mask_value      yes                 yes         yes       kinds, field and object names
+        mask_manifest   yes                 yes         yes       also images, RBAC, ...
+        mask_text       only `?password=`   yes         no
+        mask_copies     no                  no          yes
+        mask_title      no                  no          no        secrets that look like names
 
     Args:
         names: The rules for which keys, such as `password`, indicate a secret.
@@ -245,7 +246,6 @@ class _Masker(Walker):
         return super().visit_key_without_value(fields, parent_key, is_under_secret_name)
 
     def mask_title(self, text: str) -> str:
-        """Mask the known secrets, except for those that look like part of a name."""
         spans = merge_spans(self.locator.find_known_secrets(text))
         return _mask_spans(
             text, [(start, end) for start, end in spans if not is_name_fragment(text[start:end])]
@@ -268,7 +268,7 @@ class _Masker(Walker):
         return text if masked == text else masked
 
     def _mask_uncached(self, text: str) -> str:
-        """Mask the secrets in a string, even inside JSON, base64 or gzip."""
+        """Mask a string as JSON, base64 or gzip. Plain text accepts anything, so it comes last."""
         if (document := parse_json_container(text)) is not None:
             masked = self.walk(document)
             return text if masked is document else dumps(masked)
@@ -290,8 +290,8 @@ class _Masker(Walker):
             return text
 
         masked = _mask_spans(text, spans)
-        # Don't show `*** #10`. If a Secret has `Winter2024 #10` without quotes, YAML drops `#10` as
-        # a comment. Only `Winter2024` is collected, although `#10` is part of the password.
+        # A YAML comment after a secret may be part of it. From an unquoted `Winter2024 #10`, only
+        # `Winter2024` is collected, so `*** #10` would reveal the rest of the password.
         is_entirely_secret = YAML_COMMENT.sub("", masked).rstrip(" ") == MASK
         return MASKED_VALUE if is_entirely_secret else masked
 

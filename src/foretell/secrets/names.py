@@ -5,6 +5,9 @@ A name is secret if it has a word such as `password`, unless it only describes o
 >>> [DEFAULT_NAMES.is_secret(name) for name in ("dbPassword", "password_length", "bypass")]
 [True, False, False]
 
+The precedence is: the user's `showNames`, the user's `maskNames`, the `_NON_SECRET_*` tables, and
+then the `_SECRET_*` tables. Within a table, order doesn't matter, and the keys are only labels.
+
 Most patterns here apply to normalized names. `DB-PASSWORD` and `dbPassword` both become
 `_db_password_`, so `_` in a pattern is a word boundary.
 """
@@ -12,6 +15,7 @@ Most patterns here apply to normalized names. `DB-PASSWORD` and `dbPassword` bot
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from enum import Enum, auto
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -145,6 +149,13 @@ _ANY_SPELLING: Final = PatternSet(
 )
 
 
+class NameOverride(Enum):
+    """Whether a name is listed in `showNames` or in `maskNames`."""
+
+    SHOW = auto()
+    MASK = auto()
+
+
 @dataclass(frozen=True)
 class SecretNames:
     """The built-in rules for secret names, with the user's overrides.
@@ -164,20 +175,17 @@ class SecretNames:
         a last word such as `key` or `auth` is enough.
         """
         if (override := self.get_override(name)) is not None:
-            return override
+            return override is NameOverride.MASK
         return has_secret_word(name, is_variable=is_variable) and not is_non_secret_key(name)
 
-    def get_override(self, name: str) -> bool | None:
-        """Return False if the name matches a `show` glob, or else True if it matches a `mask` glob.
-
-        Returns None if it matches neither, or is prose instead of a name.
-        """
+    def get_override(self, name: str) -> NameOverride | None:
+        """Return the user's setting that matches a name, if any. Prose matches neither."""
         if not (self.show or self.mask) or _looks_like_prose(name):
             return None
         if any(fnmatchcase(name.lower(), glob.lower()) for glob in self.show):
-            return False
+            return NameOverride.SHOW
         if any(fnmatchcase(name.lower(), glob.lower()) for glob in self.mask):
-            return True
+            return NameOverride.MASK
         return None
 
     def may_occur_in(self, text: str) -> bool:

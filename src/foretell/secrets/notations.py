@@ -4,6 +4,7 @@ Such text is often a template or a fragment that no parser accepts, so this uses
 values with a secret name (`--token abc`), and the passwords of well-known commands (`mysql -pabc`).
 
 The text is untrusted. Length limits and possessive quantifiers (`++`, `*+`) keep the search linear.
+All patterns are applied, so their order doesn't matter, and the keys of the tables are only labels.
 Each pattern has more examples in tests/unit/secrets/test_pattern_examples.py.
 """
 
@@ -16,7 +17,7 @@ from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import PatternSet, Span
 
 _RAW_STRING: Final = r""""[^"\n]*"|'[^'\n]*'"""
-# `"a\"b"`, but not `"C:\" b="c"`, in which the backslash is no escape.
+# `"a\"b"`, but not `"C:\" b="c"`, in which the backslash is a literal character.
 _ESCAPED_STRING: Final = r'"(?:[^"\\\n]|\\.)*+(?<![= ])"(?![^\s,;)&|<>])'
 _NESTED_STRING: Final = r'\\"[^"\\\n]*+\\"'  # as in `sh -c "login --token \"abc\""`
 _QUOTED: Final = rf"{_ESCAPED_STRING}|{_NESTED_STRING}|{_RAW_STRING}"
@@ -165,7 +166,7 @@ _COMMANDS: Final = {
     # `machine host login me password abc`, but not `machine password reset`.
     ".netrc": _command(hint="machine", pattern=r"\bmachine\s+\S+\s+login\s+\S+\s+password\s+(\S+)"),
 }
-# All hints in one pass: `CURL`, but not `wget`.
+# Finds any command's hint in a single pass, ignoring case: `CURL`, but not `wget`.
 _COMMAND_HINTS: Final = PatternSet(
     f"(?i){re.escape(command.hint)}" for command in _COMMANDS.values()
 )

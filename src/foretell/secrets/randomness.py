@@ -30,17 +30,17 @@ They are fewer than half of all possible pairs, so most pairs in random text are
 # `mainDb2` has the segments `main`, `Db` and `2`. Punctuation belongs to no segment.
 _SEGMENT: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d+")
 _MIN_AVERAGE_SEGMENT_LENGTH: Final = 3
-# `deadbeefcafe` or `e3b0c44298fc1c14`, but not the short `face2024`.
+# Only the letters a-f, or 16 or more hex digits: `deadbeefcafe`, but not `face2024`.
 _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")
 # Seven consonants in a row: in `xkqzvwpt`, but not in `strengths`.
 _UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{7}")
-# `q8Zt1VnR4kL`, but not `q8Zt-1VnR-4kLw`.
+# A run of 11 or more letters and digits: `q8Zt1VnR4kL`, but not `q8Zt-1VnR-4kLw`.
 _LONG_WORD: Final = re.compile(r"[A-Za-z\d]{11,}")
 # `shop-db.v2`, but not `Shop`, hex or a UUID. Kubernetes names have up to 253 characters.
 _LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")
 _WORD_SEPARATOR: Final = re.compile("[._-]")  # in `shop-db`, but not in `shopDb`
 
-# Limits for each word of a name.
+# A text isn't a name if one of its words has more rare pairs than this.
 _MAX_RARE_LETTER_PAIRS: Final = 4
 _MAX_RARE_PAIRS: Final = 5  # also counts pairs of a letter and a digit, such as `a7`
 

@@ -38,11 +38,11 @@ def looks_non_secret(text: str) -> bool:
 _PORT: Final = re.compile(r":\d{1,5}\Z")
 # A word of 16 letters or more: `correcthorsebattery`, but not `administrator`.
 _OVERLONG_WORD: Final = re.compile(r"[A-Za-z][a-z]{15}|[A-Z]{16}")
-# `st7f3a9c` or `ops@acme.io`, but not a URL, which may contain a token.
+# An account's name or ID: `st7f3a9c` or `ops@acme.io`, but not a URL, which may contain a token.
 _ACCOUNT: Final = re.compile(r"[\w .@-]+")
 # `AccountName` or `project_id`, but not `AccountKey`.
 _ACCOUNT_KEY: Final = re.compile(r"(?i)(?:account|bucket|project|tenant|subscription)_?(?:name|id)")
-# `dbInstanceIdentifier` or `Server`, but not `hostKey`.
+# Keys that allow an abbreviated name: `dbInstanceIdentifier` or `Server`, but not `hostKey`.
 _RESOURCE_KEY: Final = re.compile(
     r"(?i)(?:name|identifier|database|catalog|bucket|cluster|queue|topic|host|server)\Z"
 )
@@ -70,7 +70,7 @@ _CAMEL_CASE: Final = r"(?>[A-Z][a-z]++|[a-z]{2,}+|[A-Z]{2,}+)++"  # no word is a
 _WORD: Final = rf"(?:[a-z]++|[A-Z]++|{_CAMEL_CASE})"  # db, DB, mainDb
 _NUMERONYM: Final = r"[a-z]{1,8}+\d\d?[a-z]{1,5}+"  # k8s, oauth2proxy
 _NAME_PART: Final = rf"(?:{_NUMERONYM}|{_WORD}\d{{0,6}})"
-# `us-east-1` or `mainDb2`, but not `a3f9c17be2`.
+# Words and numbers of up to six digits: `us-east-1` or `mainDb2`, but not `a3f9c17be2`.
 _NAME: Final = re.compile(rf"{_NAME_PART}(?>[-_.](?:{_NAME_PART}|\d{{1,6}}))*+")
 # `S3` and `V2` in `ShopS3BucketV2`, but nothing in `q8Zt1VnR`.
 _ACRONYM_WITH_NUMBER: Final = re.compile(
@@ -92,7 +92,7 @@ def is_name(text: str, *, allow_suffix: bool = False) -> bool:
 
 
 def may_be_object_name(text: str) -> bool:
-    """Return whether the text could name a resource, even with a path or a generated suffix."""
+    """Return whether the text could name an object, even with a path or a generated suffix."""
     # Convert `prod/ShopS3Bucket` to `prod-Shop-s3-Bucket`.
     slug = _OTHER_SEPARATOR.sub("-", text.strip("/"))
     slug = _ACRONYM_WITH_NUMBER.sub(lambda match: f"-{match[0].lower()}-", slug).rstrip("-")

@@ -50,6 +50,7 @@ def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
         if names.is_secret(match["name"]) and not is_common_value(match["value"].strip("\"'")):
             yield match.span("value")
 
+    # Only one of these searches runs. Parsing is the most precise, so it's tried first.
     if ":" in text and (documents := _parse_with_offsets(text)):
         scanner = _YamlScanner(text, names)
         scanner.walk(documents)
@@ -105,7 +106,7 @@ class _YamlScanner(Walker):
         header = _BLOCK_HEADER.match(source)
         has_escapes = "\\" in source and source.endswith('"') and not header
         if has_escapes:
-            # `"user=me\npassword=abc"` has two lines only after parsing, which shifts its offsets.
+            # Escapes such as `\n` shift the offsets, so look up each secret in the source instead.
             secrets = _extract_secrets(text, _find_secrets_by_name(str(text), self.names))
             self._record_occurrences(secrets, region=(scalar.start, scalar.end))
         else:
@@ -116,7 +117,7 @@ class _YamlScanner(Walker):
         return text
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
-        # `curl --token abc -H "Accept: x"` is valid YAML, with the token inside a key.
+        # A key can hold a secret: YAML reads `curl --token abc -H "A: b"` as a key and a value.
         for key in keys:
             if " " in key or "=" in key:
                 secrets = _extract_secrets(key, find_secrets_in_script(key, self.names))

@@ -44,7 +44,7 @@ _MAX_PREFIX_LENGTH: Final = 12
 # a budget of compared characters, which grows with the length of the text.
 _MIN_BUDGET: Final = 6_400_000
 _BUDGET_PER_CHARACTER: Final = 640
-_COMPARISON_OVERHEAD: Final = 64
+_COMPARISON_OVERHEAD: Final = 64  # the fixed cost of each comparison, in characters
 
 
 class PatternSet:
@@ -85,7 +85,7 @@ class SecretIndex:
         for form in forms:
             self._lengths_by_prefix.setdefault(form[: self._window_length], set()).add(len(form))
 
-        self._prefilter: PatternSet | None = None
+        self._prefilter: PatternSet | None = None  # without it, every text is searched in full
         if len(prefixes) <= _MAX_RE2_PATTERNS:
             self._prefilter = PatternSet(map(re2.escape, prefixes))
 
@@ -98,7 +98,7 @@ class SecretIndex:
             return
 
         budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
-        last_base64_end = 0
+        last_base64_end = 0  # so that a base64 block with many matches is extended only once
         for start, candidate in self._list_candidates(text):
             end = start + len(candidate)
             budget -= _COMPARISON_OVERHEAD + len(candidate)

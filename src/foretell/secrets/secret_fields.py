@@ -15,7 +15,13 @@ from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from typing import Any, Final
 
-from foretell.secrets.names import SecretNames, has_secret_word, is_non_secret_key, normalize_name
+from foretell.secrets.names import (
+    NameOverride,
+    SecretNames,
+    has_secret_word,
+    is_non_secret_key,
+    normalize_name,
+)
 from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import is_name
 
@@ -53,7 +59,7 @@ _PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
 
 
 class _Condition(Enum):
-    """When a field is secret. Its key alone selects the conditions, and one must hold."""
+    """A test of a field's value or siblings. The field is secret if any test for its key passes."""
 
     ALWAYS = auto()
     UNLESS_DESCRIPTIVE = auto()  # `token: abc`, but not `token_ttl: 1h` or `tlsSecret: web-tls`
@@ -88,7 +94,7 @@ class SecretFieldFinder:
             # A schema only describes a secret, but its default may be a real one.
             return {"default"} if _looks_like_token(fields.get("default")) else set()
 
-        # In `passwords: {user: …, database: …}`, the keys are accounts, and describe nothing.
+        # Below `passwords`, even `user` and `database` are secret: each key names an account.
         lists_accounts = parent_key.lower().endswith("passwords")
         inherited = _Condition.ALWAYS if lists_accounts else _Condition.UNLESS_DESCRIPTIVE
         candidates = self._list_candidates(fields, inherited)
@@ -110,10 +116,11 @@ class SecretFieldFinder:
             if _VALUE_KEY.fullmatch(key):
                 candidates.append((key, _Condition.IF_SECRET_VARIABLE))
 
+            # The first match wins: the user's settings, the key's own words, then its parent's.
             override = self.names.get_override(key)
-            if override is False:  # `showNames`
+            if override is NameOverride.SHOW:
                 continue
-            if override:  # `maskNames`
+            if override is NameOverride.MASK:
                 candidates.append((key, _Condition.ALWAYS))
             elif has_secret_word(key):
                 candidates.append((key, _Condition.UNLESS_DESCRIPTIVE))

@@ -45,6 +45,8 @@ class SecretSet:
         add              rejects common values (`postgres`) and the names of objects
         add_fragment     also rejects identifiers (`eu-west-1`) and parts of those names
 
+    `add_with_parts` and `add_excerpt` split a text, and pass the pieces to these methods.
+
     In each method, `is_password` means that the text's own key is a name such as `password`. Then
     even a plain word or number is stored, unless it's short.
     """
@@ -54,11 +56,9 @@ class SecretSet:
         self._object_names = object_names
 
     def freeze(self) -> frozenset[str]:
-        """Return a snapshot of the secrets."""
         return frozenset(self._values)
 
     def add_unfiltered(self, text: str) -> None:
-        """Add exactly this text."""
         self._values.add(text)
 
     def add(self, text: str, *, is_password: bool = False) -> None:
@@ -86,7 +86,7 @@ class SecretSet:
         for credential in _find_embedded_credentials(text):
             self.add_fragment(credential)
 
-        # If a template renders `Winter2024 #10` without quotes, YAML reads just `Winter2024`.
+        # YAML alters a secret that is rendered unquoted: `Winter2024 #10` becomes `Winter2024`.
         for part in list_unquoted_parts(text, split_at_commas=is_password):
             if part != text:
                 self.add_fragment(part, is_password=is_password)

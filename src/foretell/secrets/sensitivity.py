@@ -60,16 +60,16 @@ def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags
             }
         case list(), list():
             return [merge_flags(*items) for items in zip_longest(first, second)]
-        case list(), {"*": _}:
+        case list(), dict() if WILDCARD in second:
             return merge_flags({str(index): item for index, item in enumerate(first)}, second)
-        case {"*": _}, list():
+        case dict(), list() if WILDCARD in first:
             return merge_flags(second, first)
         case _:
-            return True  # one is True, or their shapes conflict: mask the whole value
+            return True  # one is True or a SpecialFlag, or the shapes conflict: mask everything
 
 
 def get_child_flags(flags: SensitiveFlags, step: str | int) -> SensitiveFlags:
-    """Return the flags of one field or list item."""
+    """Return the flags of one field or list item. Children inherit True and a SpecialFlag."""
     if isinstance(flags, dict):
         # A configured path such as `env[0]` has its index as a string key.
         return merge_flags(flags.get(str(step)), flags.get(WILDCARD))

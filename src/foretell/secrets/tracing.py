@@ -26,7 +26,7 @@ from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 
 _MIN_CREDENTIAL_LENGTH: Final = 8
-_MAX_ENCODING_DEPTH: Final = 4
+_MAX_ENCODING_DEPTH: Final = 4  # levels of base64 inside base64
 # Splits `v1|abc,eu` into parts, but not `plum7-harbor`.
 _DELIMITERS: Final = re.compile(r"""[\s"'`,;:=/@?&|<>(){}\[\]]+""")
 # `Xk` and `pQ` in `Xk!pQ`, but no digits.
@@ -129,7 +129,7 @@ def may_be_credential(text: str) -> bool:
     if any(character.isdigit() for character in text):
         return True
 
-    # In camel case, `is_random` evaluates each word separately.
+    # `is_random` expects no separators, so turn `team-billing` into `TeamBilling`.
     camel_case = "".join(word[0].upper() + word[1:] for word in _LETTERS.findall(text))
     return is_random(camel_case)
 
@@ -160,7 +160,7 @@ def _decode_layers(text: str, depth: int = 0) -> Iterator[str]:
         yield from _decode_layers(encoded.text, depth + 1)
         return
 
-    # Without the space, a text that is a single word wouldn't be searched.
+    # `find_base64_blocks` skips a text that is a single word, so append a space.
     for _, decoded in find_base64_blocks(f"{text} ", gunzip=True):
         yield from _decode_layers(decoded or "", depth + 1)
 

@@ -3,15 +3,9 @@
 Collecting secrets, masking them, and locating them in YAML source must agree on which values are
 secret. So each of these is a subclass of `Walker`, which chooses the method for each value.
 
-Two things pass down the tree: *flags*, which mark values explicitly, and whether a key such as
-`password` encloses the value. The first matching row applies:
-
-    flag True            an entry in a Secret's `data`            visit_sensitive
-    flag PUBLIC                                                   not visited
-    flag INSIDE_SECRET   the host in a secret connection string   visit_field_of_secret
-    a secret name        `password: abc`                          visit_secret_by_name
-    flag ADDRESS         `aws_vpc.main["eu"]`                     visit_address
-    anything else        `image: nginx`                           visit_string, visit_number
+Two things pass down the tree: *flags*, which mark values explicitly (`{"auth": True}`), and whether
+a name such as `password` encloses the value. `walk` handles whole subtrees, and `_visit_scalar`
+classifies the leaves. In both, the first rule that matches wins.
 
 A walk never modifies the document, and returns the *same object* if nothing is replaced. Callers
 rely on that, and compare with `is`.
@@ -51,7 +45,8 @@ class Walker(ABC):
     def __init__(self, field_finder: SecretFieldFinder) -> None:
         self.names = field_finder.names
         self._secret_fields = field_finder
-        self._tree_cache: dict[str, Any] = {}
+        self._unchanged_trees: set[str] = set()
+        self._replaced_trees: dict[str, Any] = {}
 
     @abstractmethod
     def visit_sensitive(self, value: Any, key: str) -> Any:
@@ -75,14 +70,14 @@ class Walker(ABC):
 
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
-        return self.visit_string(address, "")
+        return self.visit_string(address, key="")
 
     def visit_number(self, number: Any) -> Any:
         """Visit any other number or boolean."""
         return number
 
     def visit_keys(self, keys: tuple[str, ...]) -> tuple[str, ...]:
-        """Visit the keys of an object."""
+        """Return a unique replacement for each key of an object, in the same order."""
         return keys
 
     def visit_key_without_value(
@@ -103,9 +98,10 @@ class Walker(ABC):
 
         Args:
             flags: The parts of the value that are marked as sensitive, such as `{"auth": True}`.
-            key: The key that the value is stored under, if any.
+            key: The key that the value is stored under, or "" if it has none.
             is_under_secret_name: The value or one of its parents has a name such as `password`.
         """
+        # These two flags cover the whole subtree, so they precede every rule that descends into it.
         if flags is True:
             return self.visit_sensitive(value, key)
         if value is None or flags is SpecialFlag.PUBLIC:
@@ -114,7 +110,7 @@ class Walker(ABC):
         if type(value) is dict:
             if flags is SpecialFlag.CACHEABLE:
                 return self._walk_cached(value)
-            if len(value) == 1 and not flags and None in value.values():
+            if len(value) == 1 and not flags and None in value.values():  # `{abc: null}`
                 return self.visit_key_without_value(value, key, is_under_secret_name)
             return self._walk_object(value, flags, key, is_under_secret_name)
         if type(value) is list:
@@ -124,11 +120,14 @@ class Walker(ABC):
     def _visit_scalar(
         self, value: Any, flags: SensitiveFlags, key: str, is_under_secret_name: bool
     ) -> Any:
+        """Classify a leaf. The rules for secrets must precede those for ordinary values."""
+        # A field of a parsed secret is exempt only if it's a public setting without a secret name.
         is_inside_secret = flags is SpecialFlag.INSIDE_SECRET
         if is_inside_secret and (is_under_secret_name or not self.is_public_setting(value, key)):
             return self.visit_field_of_secret(value, key)
         if is_under_secret_name and not _is_reference_bool_or_short_number(value):
             return self.visit_secret_by_name(value, key)
+
         if not isinstance(value, str):
             return self.visit_number(value)
         if flags is SpecialFlag.ADDRESS:
@@ -155,8 +154,10 @@ class Walker(ABC):
 
         replacements = {}
         for key, value in fields.items():
+            # Most values are strings without flags or a secret name, which skip `walk` for speed.
+            # So a rule for such strings belongs in `visit_string`.
             if type(value) is str and key not in field_flags and key not in secret_keys:
-                replacement = self.visit_string(value, key)  # same result as `walk`, but faster
+                replacement = self.visit_string(value, key)
             else:
                 replacement = self.walk(
                     value, field_flags.get(key), key, is_under_secret_name=key in secret_keys
@@ -180,7 +181,7 @@ class Walker(ABC):
             is_secret = is_under_secret_name or self._secret_fields.is_secret_argument(
                 previous, item
             )
-            item_key = "" if type(item) is dict else key
+            item_key = "" if type(item) is dict else key  # objects don't inherit the list's key
             item_flags = get_child_flags(flags, index)
             new_items.append(self.walk(item, item_flags, item_key, is_under_secret_name=is_secret))
             previous = item
@@ -189,13 +190,23 @@ class Walker(ABC):
         return items if is_unchanged else new_items
 
     def _walk_cached(self, tree: dict[str, Any]) -> Any:
-        """Walk a tree and cache the result, because many resources have an equal tree."""
-        cache_key = repr(tree)
-        if cache_key not in self._tree_cache:
-            new_tree = self.walk(tree)
-            # None means unchanged: each caller must get its own object back, not an equal one.
-            self._tree_cache[cache_key] = None if new_tree is tree else new_tree
-        return self._tree_cache[cache_key] or tree
+        """Walk a tree that many Terraform resources share, such as `after_unknown`, only once.
+
+        The cache is keyed by content, so the tree is walked as a document of its own: without the
+        key that it's stored under, and without any enclosing secret name.
+        """
+        content = repr(tree)
+        if content in self._unchanged_trees:
+            return tree
+        if content in self._replaced_trees:
+            return self._replaced_trees[content]
+
+        new_tree = self.walk(tree)
+        if new_tree is tree:
+            self._unchanged_trees.add(content)
+        else:
+            self._replaced_trees[content] = new_tree
+        return new_tree
 
 
 def _is_reference_bool_or_short_number(value: Any) -> bool:
