@@ -22,7 +22,7 @@ from foretell.text.diff.hunks import remove_header
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
-_CHECKSUM_PAIR = re.compile(r"[0-9a-f]{32,64} [0-9a-f]{32,64}")
+_CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 
 
 class Action(StrEnum):
@@ -131,7 +131,6 @@ class ResourceChange:
 
     @property
     def effect(self) -> Effect:
-        """The consequence of this change for the deployed object."""
         if not self.is_applied:
             return Effect.NOT_APPLIED
         is_kept = self.is_kept or (self.is_forgotten and self.action is Action.NO_OP)
@@ -144,13 +143,11 @@ class ResourceChange:
 
     @property
     def title(self) -> str:
-        """Kind, namespace and name."""
         return format_object_title(self.kind, self.namespace, self.name)
 
     @property
     def short_title(self) -> str:
-        """Kind and name."""
-        return format_object_title(self.kind, "", self.name)
+        return format_object_title(self.kind, namespace="", name=self.name)
 
     @property
     def is_object(self) -> bool:
@@ -159,7 +156,6 @@ class ResourceChange:
 
     @property
     def is_object_update(self) -> bool:
-        """Whether it modifies an existing object."""
         return self.is_object and self.action is Action.MODIFY
 
     @property
@@ -195,12 +191,12 @@ class ResourceChange:
     def make_field_key(self, field: FieldChange) -> str:
         """Return a key for grouping equal changes of one field."""
         # A `checksum/config` annotation differs with each cluster's config, so ignore its values.
-        is_checksum_path = _CHECKSUM_PATH.search(field.path)
-        if is_checksum_path and _CHECKSUM_PAIR.fullmatch(f"{field.old} {field.new}"):
+        values = map(str, (field.old, field.new))
+        if _CHECKSUM_PATH.search(field.path) and all(map(_CHECKSUM.fullmatch, values)):
             return field.path
 
-        # Adding a verb to `rules[0]` isn't the same change if that rule is for pods in one Role
-        # and for secrets in another. So compare the whole list element.
+        # A change of access is equal only if the whole list element is. A new verb in `rules[0]`
+        # may be for pods in one Role, and for secrets in another.
         if self.impact is Impact.ACCESS:
             return field.key + field.element_digest
         return field.key

@@ -56,6 +56,7 @@ def assess_change(change: ResourceChange) -> ResourceChange:
 def describe_change(change: ResourceChange) -> str:
     """Summarize a change in one line: `web: image web:1 → web:2` or `Deployment/web deleted`."""
     hook = f" ({', '.join(change.hook_phases)} hook)" if change.hook_phases else ""
+    # This comes first, because every other form implies that the change takes effect.
     if not change.is_applied:
         return f"{change.short_title}{hook}: not applied"
     if change.summary:
@@ -158,7 +159,7 @@ def shorten_path(path: str) -> str:
     last = segments[-1] if segments else ""
     parent = segments[-2].removeprefix(".") if len(segments) > 1 else ""
 
-    if "[" in parent:
+    if "[" in parent:  # a list element or a quoted key
         # In `env[LOG_LEVEL].value`, only the element's name is informative. An index isn't.
         is_named = parent.startswith("[") and not FINAL_INDEX.fullmatch(parent)
         return _get_name(parent if last == ".value" and is_named else last)

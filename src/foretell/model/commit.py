@@ -1,8 +1,8 @@
 """`CommitReport`: all plans of a commit, combined into one check result and one exit code.
 
-A commit has one plan for each deployment (an application or a piece of infrastructure), and a plan
-has a result for each target, such as a cluster. Changes that no plan shows count too: if all plans
-are empty, but no target reads an edited values file, the check is neutral instead of successful.
+A commit has one plan for each deployment (an application or Terraform module), and a plan has a
+result for each target, such as `web` on `prod-eu`. Changes that no plan shows count too: if no
+target reads an edited values file, the check is neutral even though all plans are empty.
 
 `planning/commit.py` builds the report, and `report/` formats it as text, Markdown, HTML and JSON.
 `foretell.api` returns it to other Python programs, so its names are public.
@@ -106,7 +106,6 @@ class CommitReport:
 
     @property
     def title(self) -> str:
-        """The name of the only deployment, or the number of deployments."""
         if len(self.plans) == 1:
             return self.plans[0].deployment_name
         return pluralize(len(self.plans), "deployment")
@@ -127,7 +126,6 @@ class CommitReport:
 
     @cached_property
     def summary(self) -> Summary:
-        """The counts over all plans."""
         return summarize(self.targets)
 
     @property

@@ -1,7 +1,7 @@
 """`DispatchContext`: the complete input of an agent for one target.
 
-An agent is a plug-in such as `helm` or `terraform`. A target is a cluster or Terraform workspace
-in one environment. The agent compares two *sides* of the target:
+An agent is a plug-in such as `helm` or `terraform`. A target is one deployment (an application or
+Terraform module) on one resource (a cluster or Terraform workspace). The agent compares two sides:
 
     DispatchContext(agent=helm)
     ├── current:  Side(version 1.4.0, agent_config={chart: charts/web}, variables={replicas: 3})
@@ -230,7 +230,7 @@ class DispatchContext:
 
     invocation_id: InvocationId
     plan_id: PlanId
-    workspace_id: WorkspaceId
+    workspace_id: WorkspaceId  # a tenant of the server, not a Terraform workspace
     agent: AgentRef
     proposed: Side | None
     """None if the target is being removed."""

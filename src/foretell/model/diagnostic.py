@@ -59,8 +59,7 @@ class Diagnostic:
 
     Attributes:
         detail: Text for the user, such as `secrets.yaml is encrypted with git-crypt`.
-        subject: The affected object or release, such as `Kustomization/flux-system/apps`. It's ""
-            for the top-level directory or chart that the agent renders.
+        subject: The affected object or release, such as `Kustomization/flux-system/apps`.
         is_preexisting: Whether the base has the same problem, and the change doesn't touch the
             affected objects.
         suggestion: Settings that would resolve it, from `make_suggestion`, or "" if there are none.
@@ -74,6 +73,11 @@ class Diagnostic:
     is_preexisting: bool = False
     suggestion: str = field(default="", compare=False)
     is_certain: bool = field(default=False, compare=False)
+
+    @property
+    def is_top_level(self) -> bool:
+        """Whether it concerns the rendered directory or chart itself, and not an object in it."""
+        return not self.subject
 
     @property
     def is_assumption(self) -> bool:
@@ -173,7 +177,7 @@ def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
 
 
 def _format_sentence(diagnostic: Diagnostic, names: str) -> str:
-    """Combine the detail with the names of its subjects, which may be ""."""
+    """Combine the detail with the subjects' names, if any. Specific reasons are tested first."""
     reason = diagnostic.reason
     detail = diagnostic.detail
 

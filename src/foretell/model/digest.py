@@ -44,13 +44,16 @@ def digest_with_key(scheme: str, key: bytes, *parts: object) -> str:
 
     Raises InvalidRequest for a key of less than 32 bytes.
     """
+    return f"{scheme}:{_compute_hmac(scheme, key, parts).hex()}"
+
+
+def _compute_hmac(scheme: str, key: bytes, parts: tuple[object, ...]) -> bytes:
     if len(key) < MIN_KEY_BYTES:
         raise InvalidRequest(
             f"cannot compute a keyed digest: the key has {len(key)} bytes, at least"
             f" {MIN_KEY_BYTES} are needed; configure a longer random key"
         )
-    mac = hmac.new(key, _encode_hash_input(scheme, parts), hashlib.sha256)
-    return f"{scheme}:{mac.hexdigest()}"
+    return hmac.new(key, _encode_hash_input(scheme, parts), hashlib.sha256).digest()
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,7 @@ def make_key_with_id(secret: bytes) -> Key:
 
     Raises InvalidRequest for a key of less than 32 bytes.
     """
-    return Key(secret, digest_with_key("key-id", secret).partition(":")[2][:_KEY_ID_DIGITS])
+    return Key(secret, _compute_hmac("key-id", secret, parts=()).hex()[:_KEY_ID_DIGITS])
 
 
 def derive_key_with_id(key: bytes, *purpose: str) -> Key:
@@ -79,7 +82,7 @@ def derive_key(key: bytes, *purpose: str) -> bytes:
 
     Raises InvalidRequest for a `key` of less than 32 bytes, as `digest_with_key` does.
     """
-    return bytes.fromhex(digest_with_key("key", key, *purpose).partition(":")[2])
+    return _compute_hmac("key", key, purpose)
 
 
 def abbreviate_plan_hashes(text: str) -> str:

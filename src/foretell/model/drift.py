@@ -1,8 +1,8 @@
 """The result of `foretell drift`: differences between the repository and real infrastructure.
 
-The command plans files that haven't changed, so any change in a plan is drift. Only targets that
-are Terraform stacks can be checked. `forges/issue.py` opens an issue for drift, and closes it on
-`NO_DRIFT`, so a failed or empty check must never get that status.
+The command plans files that haven't changed, so any change in a plan is drift. A *target* is one
+deployment on one cluster or Terraform workspace, and only the latter can be checked. `NO_DRIFT`
+closes the issue that `forges/issue.py` opens, so a failed or empty check must never get it.
 """
 
 from dataclasses import dataclass, replace
@@ -18,6 +18,7 @@ from foretell.model.summary_text import format_target_names
 from foretell.text.wording import join_names, pluralize
 
 _MAX_NAMES = 5
+_DIGEST_SCHEME = "drift1"  # the digest's purpose and format version, which is hashed too
 
 
 class DriftStatus(Enum):
@@ -107,4 +108,4 @@ class DriftReport:
             if classify_target(rollup) is not TargetCategory.UNCHANGED
         ]
         failed = [plan.deployment_slug for plan in self.report.failed_plans]
-        return digest("drift1", results, failed)
+        return digest(_DIGEST_SCHEME, results, failed)

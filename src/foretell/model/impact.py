@@ -70,8 +70,10 @@ _METADATA = (
 )
 """The labels or annotations of an object or a nested template: `spec.template.metadata.labels`."""
 _METADATA_KEY = _METADATA + ".{0,99}"
-"""Precedes a text that can occur anywhere in the key of a label or annotation."""
+"""A prefix for patterns that may start up to 99 characters into a label's or annotation's key."""
 
+# The first pattern that matches a field's path wins. So a rule for a particular label or annotation
+# must precede the `METADATA` rows, and those precede `IMAGE`, as a label can be named `image`.
 _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
     (impact, re.compile(path))
     for impact, path in (
@@ -96,7 +98,6 @@ _FIELD_PATTERNS: tuple[tuple[Impact, re.Pattern[str]], ...] = tuple(
         (Impact.IMAGE, r"(?:^|\.)(?:image|ami|image_id|image_uri)$"),
     )
 )
-"""Impacts by the path of a field. The first match wins. The default is the kind's impact."""
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
@@ -106,7 +107,7 @@ RANKS = {impact: rank for rank, impact in enumerate(Impact)}
 _LAST_IN_RANK = 0.5
 _AFTER_RANK = 0.75
 DENIAL_RANK = RANKS[Impact.RECREATION] + _AFTER_RANK
-"""The rank of policy denials and errors."""
+"""Policy denials and errors sort after all `RECREATION` changes, and before `ACCESS`."""
 MINOR_RANK = RANKS[Impact.SCHEMA]
 """`SCHEMA` and all less dangerous changes are minor: reports collapse and truncate them first."""
 

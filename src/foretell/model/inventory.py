@@ -7,7 +7,7 @@ Selectors, which are CEL expressions, link its items. An empty selector matches 
     jobAgents:     [{name: helm, type: helm, config: {chart: charts/web}}]
     deployments:   [{name: Web, slug: web, jobAgentSelector: jobAgent.type == "helm"}]
 
-Here `web` has one *target*, `eu-1` in `prod`, which the agent `helm` plans.
+A *target* is one deployment on one resource. Here, the only one is `web` on `eu-1`.
 
 `inventory/load/build.py` creates these classes from YAML. A server stores them as JSON: see
 `server/store/stored_names.py` before renaming a field. Each item's `ref` is its unique name among
@@ -117,7 +117,7 @@ class RepositorySettings:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """An application or a piece of infrastructure to deploy. Not a Kubernetes Deployment.
+    """An application or Terraform module that Foretell plans (not a Kubernetes Deployment).
 
     Attributes:
         job_agent_config: Overrides that are merged into the config of each selected agent.
@@ -141,7 +141,6 @@ class Deployment:
         return self.slug
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the fields that selectors, templates and policies can use."""
         return {
             "id": self.id,
             "slug": self.slug,
@@ -164,7 +163,6 @@ class Environment:
         return self.name
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the fields that selectors, templates and policies can use."""
         return {"id": self.id, "name": self.name, "metadata": dict(self.metadata)}
 
 

@@ -3,7 +3,7 @@
 The steps in `engine/steps/` move a plan through its life cycle:
 
     submit     creates it as `computing`
-    fan_out    saves its targets (clusters or stacks), and an invocation for each agent of each
+    fan_out    saves its targets, and an invocation for each agent of each
     settle     calls `complete` once all invocations have finished
 
 Until then, it can `fail` for any `PlanReason`. Both end states are final.
@@ -24,14 +24,14 @@ from urllib.parse import quote
 
 from foretell.errors import IllegalTransition
 
-WorkspaceId = NewType("WorkspaceId", str)
-DeploymentId = NewType("DeploymentId", str)
+WorkspaceId = NewType("WorkspaceId", str)  # a tenant of the server, not a Terraform workspace
+DeploymentId = NewType("DeploymentId", str)  # an application or Terraform module
 EnvironmentId = NewType("EnvironmentId", str)
-ResourceId = NewType("ResourceId", str)
-AgentId = NewType("AgentId", str)
+ResourceId = NewType("ResourceId", str)  # a cluster or Terraform workspace
+AgentId = NewType("AgentId", str)  # a configured plug-in, such as `helm`
 PlanId = NewType("PlanId", str)
-TargetId = NewType("TargetId", str)
-InvocationId = NewType("InvocationId", str)
+TargetId = NewType("TargetId", str)  # one deployment on one resource
+InvocationId = NewType("InvocationId", str)  # one agent planning one target
 ResultId = NewType("ResultId", str)
 
 JsonObject = Mapping[str, Any]
@@ -98,7 +98,6 @@ class WebhookContext:
 
     @property
     def repository_url(self) -> str:
-        """The web address of the pull request's repository."""
         return f"https://{self.pull_request_key.partition('#')[0]}"
 
 

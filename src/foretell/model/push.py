@@ -17,6 +17,7 @@ from foretell.model.summary_text import (
     format_target_names,
 )
 
+_DIGEST_SCHEME = "planned1"  # the digest's purpose and format version, which is hashed too
 _DIGEST_DIGITS = 32
 
 
@@ -89,7 +90,7 @@ def compare_commits(commits: Sequence[PlannedCommit]) -> PushChanges | None:
 def _digest_target(rollup: TargetRollup, commit: str) -> str:
     results = []
     for result in rollup.results:
-        # Prefer the diff: the hash may be an HMAC, which depends on its key as well as the content.
+        # Prefer the diff: `content_hash` may be an HMAC, which changes when its key is rotated.
         content = result.diff if result.diff is not None else result.content_hash
         results.append((result.kind, result.has_changes, content))
 
@@ -101,5 +102,5 @@ def _digest_target(rollup: TargetRollup, commit: str) -> str:
     # Ignore the commit hash in messages, because it differs with each push.
     reason = explain_missing_result(rollup).replace(commit, "")
     parts = (rollup.status, describe_changes(rollup), reason, results, verdicts)
-    _, _, hex_digits = digest("planned1", *parts).partition(":")
+    _, _, hex_digits = digest(_DIGEST_SCHEME, *parts).partition(":")
     return hex_digits[:_DIGEST_DIGITS]

@@ -101,6 +101,7 @@ class KindChanges:
         approval: The hash that `foretell apply` accepts for this result, or "".
         diff: None if the agent can't show a diff.
         additions: The number of added lines. Likewise `deletions`.
+        resources: The changed Kubernetes objects or Terraform resources.
         suppressed: The number of objects whose changes all match ignore rules.
         fields: The changes of a document that has no `resources`, such as Helm values.
     """
@@ -154,12 +155,10 @@ class Done(Evidence):
 
     @classmethod
     def from_evidence(cls, results: tuple[KindResult, ...], evidence: Evidence) -> "Done":
-        """Return the outcome that has these results and this evidence."""
         return cls(results, **_get_evidence_fields(evidence))
 
     @property
     def evidence(self) -> Evidence:
-        """The outcome without its results and applications."""
         return Evidence(**_get_evidence_fields(self))
 
     @property

@@ -17,7 +17,7 @@ from foretell.model.plan import CommitRef, JsonObject, PlanRequest
 COMMIT_KEYS: Final = ("commit", "git/sha")
 """The keys in a version's metadata that name its commit."""
 _PULL_REQUEST_KEYS: Final = ("pr", "github/pull-request")
-_COMMIT: Final = re.compile(r"[0-9a-f]{4,64}")
+_COMMIT: Final = re.compile(r"[0-9a-f]{4,64}")  # from git's shortest abbreviation to a full SHA-256
 _FULL_COMMIT: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")  # SHA-1 or SHA-256
 _PR_NUMBER: Final = re.compile(r"[1-9][0-9]{0,8}")
 _PINNED: Final = re.compile(
@@ -35,6 +35,8 @@ def choose_revision(
 ) -> str:
     """Return the git revision for a version, or "" if no field names one.
 
+    The first of these wins: a commit in the metadata, the tag, `head`, a pull request's number.
+
     Args:
         head: The commit that the plan is reported on (`PlanRequest.github`).
         is_deployed: True for the version that is running, and False for the proposed one.
@@ -43,7 +45,7 @@ def choose_revision(
     if commits := _read_metadata(version.metadata, COMMIT_KEYS, _COMMIT):
         return max(commits.values(), key=len)  # the least abbreviated id
 
-    # The tag wins over `head`: a rollback to `v1.4.0` is only reported on that commit.
+    # A rollback to `v1.4.0` must plan that tag, even though its report is posted on `head`.
     if is_tag_in_git:
         return version.tag
 

@@ -33,7 +33,7 @@ from foretell.model.verdict import Verdict
 
 ASSUMED = "assumed"
 """The placeholder deployment or environment of a chart or directory that is rendered standalone."""
-_STATUSES_BY_SEVERITY = (Status.COMPLETED, Status.UNSUPPORTED, Status.COMPUTING, Status.ERRORED)
+_STATUSES_WORST_LAST = (Status.COMPLETED, Status.UNSUPPORTED, Status.COMPUTING, Status.ERRORED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +68,11 @@ class TargetRollup:
     deployment: str = ""
 
     @property
+    def first_agent_name(self) -> str:
+        """A name such as `helm`. A target from auto-discovery has no other agent."""
+        return self.agents[0].invocation.agent.name
+
+    @property
     def is_affected(self) -> bool:
         """False if every agent has proven that the commit can't change this target."""
         return not self.agents or any(
@@ -89,7 +94,6 @@ class TargetRollup:
 
     @property
     def results(self) -> tuple[ResultState, ...]:
-        """The results of all agents."""
         return tuple(result for agent in self.agents for result in agent.invocation.results)
 
     @property
@@ -101,7 +105,7 @@ class TargetRollup:
 
     @property
     def resources(self) -> tuple[ResourceChange, ...]:
-        """The changed objects of all results."""
+        """The changed Kubernetes objects or Terraform resources, not the target's cluster."""
         return tuple(change for result in self.results for change in result.resources)
 
     @property
@@ -152,7 +156,6 @@ class TargetRollup:
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """The verdicts of all policy rules."""
         return tuple(verdict for agent in self.agents for verdict in agent.invocation.verdicts)
 
     @property
@@ -216,7 +219,7 @@ def aggregate_has_changes(flags: Iterable[bool | None]) -> bool | None:
 
 def find_worst_status(statuses: Iterable[Status]) -> Status:
     """Return the worst status: errored > computing > unsupported > completed."""
-    return max(statuses, key=_STATUSES_BY_SEVERITY.index, default=Status.COMPLETED)
+    return max(statuses, key=_STATUSES_WORST_LAST.index, default=Status.COMPLETED)
 
 
 def are_settled(statuses: Iterable[Status]) -> bool:

@@ -1,8 +1,8 @@
 """Build a `Side`: an agent's input for the current or the proposed state of one target.
 
-A target is a resource, such as a cluster, in one environment. Its side combines the config of the
-agent (a plug-in such as `helm`) with the deployment's overrides and variables. A variable can have
-a different value for each resource:
+A *target* is one deployment (an application or Terraform module) on one *resource* (a cluster or
+Terraform workspace). Its side combines the config of the agent, a plug-in such as `helm`, with the
+deployment's overrides and variables. A variable can have a different value for each resource:
 
     variables:
       - key: replicas
@@ -12,7 +12,7 @@ a different value for each resource:
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.errors import InvalidRequest
@@ -37,6 +37,7 @@ class SideBuilder:
     """Builds the sides of one deployment.
 
     Attributes:
+        matches: Evaluates a selector, such as the `resourceSelector` above.
         checkout: The commit whose inventory defines the deployment, if it comes from git.
         clusters: The result of `list_argo_clusters` for that inventory.
     """
@@ -65,20 +66,21 @@ class SideBuilder:
         Raises:
             InvalidRequest: A variable has no value for the target, or an ambiguous one.
         """
-        resolved = resolve_variables(self.deployment.variables, target.resource, self.matches)
-        return Side(
+        side = Side(
             version=version,
+            variables=resolve_variables(self.deployment.variables, target.resource, self.matches),
             agent_config=merge_config(agent.config, self.deployment.job_agent_config),
-            variables=resolved if variables is None else variables,
             deployment=self.deployment.to_dict(),
             environment=target.environment.to_dict(),
             resource=target.resource.to_dict(),
             checkout=self.checkout,
-            inventory_variables=None if variables is None else resolved,
             request_config=request_config or {},
             clusters=self.clusters,
             guesses=target.resource.guesses,
         )
+        if variables is None:
+            return side
+        return replace(side, variables=variables, inventory_variables=side.variables)
 
 
 def resolve_variables(

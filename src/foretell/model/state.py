@@ -48,7 +48,6 @@ class ResultState(KindChanges):
 
     @classmethod
     def from_result(cls, id: ResultId, result: KindResult) -> "ResultState":
-        """Convert an agent's result to a ResultState with the status `completed`."""
         return cls(
             id=id,
             kind=result.kind,
@@ -130,6 +129,10 @@ class TargetState:
     cluster: str = ""
     deployment: str = ""
     is_base_config: bool = False
+
+    @property
+    def is_new(self) -> bool:
+        return self.change == "new"
 
     @property
     def ref(self) -> str:

@@ -130,7 +130,7 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
 
 
 def classify_target(target: TargetRollup) -> TargetCategory:
-    """Return the category in which the summary counts a target."""
+    """Return a target's category. Computing outranks an error, which outranks any changes."""
     if not target.settled:
         return TargetCategory.COMPUTING
     if target.status is Status.ERRORED:
@@ -170,7 +170,7 @@ def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
 
 
 ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
-"""An opaque key from `ChangeKeys.assign`."""
+"""(kind, name, action, tags, content key, occurrence within the target)."""
 
 
 class ChangeKeys:

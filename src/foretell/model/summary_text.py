@@ -37,11 +37,12 @@ def format_summary_line(targets: Sequence[TargetRollup], summary: Summary) -> st
         return "no target selected"
 
     line = f"{summary.changed} of {pluralize(summary.total, 'target')} affected"
-    if counts := describe_counts(count_distinct_changes(targets)):
+    if counts := _list_counts(count_distinct_changes(targets)):
         # Only the first count gets a noun: `1 resource added, 2 modified`.
-        first_count, _, rest = counts.partition(" ")
-        noun = "resource" if first_count == "1" else "resources"
-        line += f" ({first_count} {noun} {rest})"
+        count, label = counts[0]
+        noun = "resource" if count == 1 else "resources"
+        counts[0] = (count, f"{noun} {label}")
+        line += f" ({_join_counts(counts)})"
     return ", ".join([line, *_list_problems(targets, summary)])
 
 
@@ -67,6 +68,14 @@ def _list_problems(targets: Sequence[TargetRollup], summary: Summary) -> list[st
 
 def describe_counts(counts: ResourceCounts) -> str:
     """List the counts that are not zero, such as `1 added, 2 modified`."""
+    return _join_counts(_list_counts(counts))
+
+
+def _join_counts(counts: Iterable[tuple[int, str]]) -> str:
+    return ", ".join(f"{count} {label}" for count, label in counts)
+
+
+def _list_counts(counts: ResourceCounts) -> list[tuple[int, str]]:
     parts = (
         (counts.add, "added"),
         (counts.modify, "modified"),
@@ -74,7 +83,7 @@ def describe_counts(counts: ResourceCounts) -> str:
         (counts.kept, "kept"),
         (counts.unapplied, "not applied"),
     )
-    return ", ".join(f"{count} {label}" for count, label in parts if count)
+    return [(count, label) for count, label in parts if count]
 
 
 def describe_changes(target: TargetRollup) -> str:

@@ -1,7 +1,7 @@
 """Select the targets of a plan, and the agents (such as `helm`) that plan each target.
 
-A target is a resource, such as the cluster `eu-1`, in an environment, such as `production`. It has
-to match four selectors, which are CEL expressions:
+A *target* is one deployment (an application or Terraform module) on one *resource* (a cluster or
+Terraform workspace) in an environment. It has to match four selectors, which are CEL expressions:
 
     the deployment's resourceSelector     resource.kind == "Cluster"
     the environment's resourceSelector    resource.metadata.stage == "production"

@@ -35,8 +35,12 @@ from foretell.reasons import Reason
 
 FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
+# A scheme is a digest's purpose and format version. Changing one invalidates signed overrides.
+_RULE_SCHEME = "rule1"
+_VERDICT_SCHEME = "verdict1"
 _DIGEST_DIGITS = 32
 _INCOMPLETE = "the rule can't see all changes of this target"
+# `Verdict.only_lacks_input` recognizes this exact text, also in stored verdicts.
 _INCOMPLETE_DENIAL = (
     f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
     "the target branch"
@@ -84,7 +88,7 @@ class Rule:
         fields = asdict(self)
         if not self.conftest:
             del fields["conftest"]
-        return digest("rule1", fields)
+        return digest(_RULE_SCHEME, fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +153,7 @@ class Verdict:
         rule = self.policy, self.rule, self.rule_digest, self.status
         messages = [denial.message for denial in self.denials] or [""]
         return frozenset(
-            digest("verdict1", rule, message)[-_DIGEST_DIGITS:] for message in messages
+            digest(_VERDICT_SCHEME, rule, message)[-_DIGEST_DIGITS:] for message in messages
         )
 
 
@@ -193,8 +197,8 @@ def evaluate_findings(
     results: Iterable[KindChanges], diagnostics: Iterable[Diagnostic] = ()
 ) -> tuple[Verdict, ...]:
     """Return a denial for each built-in check that predicts a failure. An admin can override it."""
-    # If the render used guessed inputs, such as a placeholder value, the guess may have caused the
-    # finding. `REPAIRED` is exempt: it only means that the base revision couldn't be rendered.
+    # A finding doesn't block if a guessed input, such as a placeholder value, may have caused it.
+    # `REPAIRED` is no such guess: it only means that the base revision couldn't be rendered.
     is_assumed = any(
         diagnostic.is_assumption and diagnostic.reason is not Reason.REPAIRED
         for diagnostic in diagnostics
@@ -220,7 +224,7 @@ def evaluate_findings(
 
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:
-    """Return an errored verdict for each rule. As for evaluated ones, the engine adds digests."""
+    """Return an errored verdict for each rule. The engine sets `rule_digest` later."""
     return tuple(_make_verdict(rule, VerdictStatus.ERRORED, message) for rule in rules)
 
 

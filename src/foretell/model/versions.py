@@ -20,7 +20,7 @@ from foretell.model.impact import changes_image
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import IMAGE, VERSION
 
-# Paths of labels that are a version in their own right, like an image.
+# A change of one of these labels counts as a version update by itself, as a new image tag does.
 _VERSION_LABEL = re.compile(
     r'\.labels(?:\.chart|\["(?:helm\.sh/chart|app\.kubernetes\.io/version)"\])\Z'
 )
@@ -84,6 +84,7 @@ class NewVersions:
         if is_version(change, field):
             return True
 
+        # These two rules precede the allowlist, which must not accept a field that they reject.
         if is_checksum(field):
             # Without any update, a new checksum is the sign of a change that the diff doesn't show.
             return bool(self._all_updates) and _has_checksum_values(field)
