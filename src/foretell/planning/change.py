@@ -1,9 +1,16 @@
-"""The input for planning a commit."""
+"""`PlannedChange`: the input for planning a commit. `local.py` and `pull_request.py` build it.
+
+A *deployment* is an application or Terraform module that Foretell plans (not a Kubernetes
+Deployment). A *target* is one deployment on one cluster or Terraform workspace, such as `web` on
+`prod-eu`. The inventory, `foretell.yaml`, either lists them or leaves discovery to guess them.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Self
 
 from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.store.planned import PlanInputs
@@ -16,55 +23,71 @@ from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import CompareSettings, Policy
 from foretell.system.reads import Changes
 
+ALL_DEPLOYMENTS = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TargetGuesses:
+    """Discovery's guesses, by each target's resource identifier. Empty if targets are listed.
+
+    Attributes:
+        assumptions: What was assumed if a target's values or GitOps object weren't found.
+        proposals: The `discovery.apps` entry that would confirm a target.
+        chart_defaults: For a target that renders a chart's defaults, the chart's other targets.
+    """
+
+    assumptions: Mapping[str, Assumption]
+    proposals: Mapping[str, PathProposal]
+    chart_defaults: Mapping[str, frozenset[str]]
+
+    @classmethod
+    def from_inventories(cls, inventories: RevisionInventories) -> Self:
+        return cls(
+            assumptions=inventories.assumptions,
+            proposals=inventories.proposals,
+            chart_defaults=inventories.guessed_defaults,
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InventoryReview:
+    """The result of comparing a pull request's inventory with the base's. Empty in a local plan.
+
+    Attributes:
+        changes: A line of the report for each edit.
+        head_policies: The policies after the merge, if they change. They're only validated.
+        approvers: The approver rules of both revisions.
+    """
+
+    changes: tuple[str, ...] = ()
+    head_policies: Sequence[Policy] = ()
+    approvers: tuple[ApproverRule, ...] = ()
+    warnings: tuple[str, ...] = ()
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedChange:
-    """The deployments to plan for a change, and the settings and policies that apply to it.
-
-    `local.py` and `pull_request.py` build it. Settings come from the base revision, so that a
-    change can't exclude or ignore itself. `local.py` has exceptions for new and uncommitted files.
-
-    Attributes:
-        changes: The directories of both checkouts, and the files that differ between them.
-        inventory_paths: The path of `foretell.yaml` in the head, followed by the base's path if
-            that differs. They are relative to the repository, and may not exist.
-        workspace: The workspace's slug.
-        all_inputs: The input of each deployment that either revision has.
-        head_policies: The policies that apply after the merge, if a pull request changes them.
-        approvers: The approver rules of both revisions of a pull request.
-        inventory_changes: A line for each change that a pull request makes to the inventory.
-        warnings: Warnings about a pull request's inventory, for the log.
-        is_discovered: Whether discovery guessed the targets, because no inventory lists them.
-            Only then are `assumptions`, `proposals` and `guessed_defaults` filled. Their keys are
-            resource identifiers.
-        ambiguities: The uncertain guesses that concern a changed file.
-        assumptions: The assumption for each target whose deployer or values weren't found.
-        proposals: For each target, the `discovery.apps` entry that would confirm it.
-        guessed_defaults: For each target that is guessed to use a chart's default values, the
-            chart's other targets.
-    """
+    """The deployments to plan for a change, and the settings and policies that apply to it."""
 
     base: Checkout
     head: Checkout
-    changes: Changes
+    changes: Changes  # both directories, and the files that differ between them
     origin: RepositoryOrigin
-    inventory_paths: Sequence[str]
-    workspace: str
-    all_inputs: Sequence[PlanInputs]
-    packed_discovery: PackedDiscovery
-    compare: CompareSettings
+    inventory_paths: Sequence[str]  # relative: the head's, then the base's if that differs
+    workspace: str  # the slug of a tenant of the server, not a Terraform workspace
+
+    all_inputs: Sequence[PlanInputs]  # one for each deployment that either revision has
+    is_discovered: bool  # False if the inventory lists the deployments
+    guesses: TargetGuesses
+    ambiguities: Sequence[Ambiguity]  # open questions to show in the report
+
+    # These come from the base, so that a change can't exclude or ignore itself. `local.py` makes
+    # exceptions for new policies, and for a new or uncommitted inventory.
+    packed_discovery: PackedDiscovery  # `discovery` as plain data, which can leave the sandbox
+    compare: CompareSettings  # which fields to ignore or mask
     policies: Sequence[Policy]
 
-    head_policies: Sequence[Policy] = ()
-    approvers: tuple[ApproverRule, ...] = ()
-    inventory_changes: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-
-    is_discovered: bool
-    ambiguities: Sequence[Ambiguity]
-    assumptions: Mapping[str, Assumption]
-    proposals: Mapping[str, PathProposal]
-    guessed_defaults: Mapping[str, frozenset[str]]
+    inventory_review: InventoryReview = InventoryReview()
 
     @property
     def discovery(self) -> DiscoveryModel:
@@ -89,23 +112,22 @@ class PlannedChange:
         return self.head.revision or self.base.revision
 
     def select_deployments(self, slug: str) -> tuple[list[PlanInputs], list[PlanInputs]]:
-        """Return the inputs of the deployment `slug`, or of all if it's "", and the others.
+        """Split the inputs into (selected, others), given a deployment's slug or `ALL_DEPLOYMENTS`.
 
         Raises InvalidRequest if there is no such deployment.
         """
         selected = []
         others = []
         for inputs in self.all_inputs:
-            if slug in ("", inputs.deployment.slug):
+            if slug in (ALL_DEPLOYMENTS, inputs.deployment.slug):
                 selected.append(inputs)
             else:
                 others.append(inputs)
 
-        if slug and not selected:
+        if slug != ALL_DEPLOYMENTS and not selected:
             available = ", ".join(inputs.deployment.slug for inputs in others) or "none"
             raise InvalidRequest(f"the inventory has no deployment {slug!r} (it has: {available})")
         return selected, others
 
     def get_inputs(self, slug: str) -> PlanInputs:
-        """Return the inputs of the deployment `slug`, which must exist."""
         return next(inputs for inputs in self.all_inputs if inputs.deployment.slug == slug)

@@ -1,11 +1,11 @@
 """Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 51).
 
-The *first round* plans each target that the inventory lists, or that discovery has found. An agent
-renders and compares both revisions, and reports which changed files the target reads. Later rounds
-check for reverts, and render the files that no target has read.
+A *deployment* is an application or Terraform module, and a *target* is one deployment on one
+cluster or Terraform workspace. The *first round* renders both revisions of each target, and records
+which changed files it reads. Later rounds check for reverts, and render the files that none read.
 
 A server spreads the first round over its workers, and then calls `conclude_commit`. All other
-callers use `plan_commit`. No round edits a verdict: with new information, it plans a target again.
+callers use `plan_commit`. To change a policy's verdict, a round must plan the target again.
 """
 
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from foretell.model.commit import CommitReport
 from foretell.model.plan_report import PlanReport
-from foretell.planning.change import PlannedChange
+from foretell.planning.change import ALL_DEPLOYMENTS, PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
@@ -26,7 +26,7 @@ from foretell.report.risk import assess_risk
 
 
 async def plan_commit(
-    change: PlannedChange, planner: Planner, deployment: str = ""
+    change: PlannedChange, planner: Planner, deployment: str = ALL_DEPLOYMENTS
 ) -> CommitReport:
     """Plan all deployments of a change, or only the one whose slug is `deployment`.
 
@@ -49,7 +49,7 @@ async def conclude_commit(
     """
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
 
-    # This has to precede the coverage, so that a wrongly guessed target covers no file.
+    # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
     reports = remove_unused_defaults(change, reports)
     if is_whole:
         reports = remove_unproven_targets(change, reports)
@@ -59,7 +59,7 @@ async def conclude_commit(
     if is_whole:
         draft = await render_remaining_files(change, planner, draft)
 
-    # On a server, this lacks the first round. Only pipelines read it, to sign their records.
+    # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {
         result_id: result.approval
         for result_id, result in planner.results.items()
@@ -70,7 +70,7 @@ async def conclude_commit(
         plans=_omit_emptied_deployments(draft.reports, first_round),
         files=draft.files,
         ambiguities=_list_open_ambiguities(change, draft.reports),
-        inventory_changes=change.inventory_changes,
+        inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,
     )

@@ -1,7 +1,9 @@
 """Find a pull request's targets under its own config, and under the base's (ADR 30).
 
-A *config* is one way to derive the targets of both revisions: a list of deployments, or discovery
-with certain settings. If only the head's config were planned, a pull request could hide a change:
+A *target* is one deployment on one cluster or Terraform workspace, such as `web` on `prod-eu`. A
+`DiscoveredTarget` is a target in one revision, with the path that renders it. A *config* is one way
+to derive the targets: a list of deployments, or discovery with certain settings. If only the head's
+config were planned, a pull request could hide a change:
 
 - It edits `apps/web`, and adds that path to `discovery.exclude`. The base's settings still find it.
 - It adds files that make discovery drop or rename a target. Discovery in the base's files alone
@@ -42,7 +44,7 @@ class PullRequestConfigs:
     """The configs to plan. Each holds the targets of *both* revisions' files.
 
     Attributes:
-        original: From the target branch's `foretell.yaml`.
+        original: From the base branch's `foretell.yaml`.
         edited: From the pull request's `foretell.yaml`, unless that is equivalent.
         lost: Only the lost targets, if there are any.
     """
@@ -78,7 +80,7 @@ def _discover_configs(
     base: LoadedInventory, head: LoadedInventory, changes: Changes, origin: RepositoryOrigin
 ) -> PullRequestConfigs:
     files = open_checkouts(changes.base, changes.head)
-    # Otherwise, the head could pass off another repository as this one.
+    # These always come from the base, or the head could pass off another repository as this one.
     pinned_settings = base.discovery.model_dump(
         include={"branch", "repo_aliases", "allowed_sources"}
     )
@@ -101,7 +103,7 @@ def _discover_configs(
 
     lost = None
     if at_base := list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths)):
-        # A target belongs to one revision. Without a twin at the head, it would count as removed.
+        # Copy each lost target to the head, or the plan would show it as removed.
         at_head = [replace(target, revision=HEAD) for target in at_base]
         lost = make_config(replace(in_both, targets=[*at_base, *at_head]))
 
@@ -129,10 +131,10 @@ def _find_lost_targets(
         if not _has_its_files(target, head_paths):
             continue  # the pull request really deletes it
 
-        secrets = tuple(path for path in target.cluster_secrets if path in head_paths)
+        secret_files = tuple(path for path in target.cluster_secrets if path in head_paths)
         counterpart = planned.get(_identify(target))
-        if counterpart is None or not set(secrets).issubset(counterpart.cluster_secrets):
-            yield replace(target, cluster_secrets=secrets)
+        if counterpart is None or not set(secret_files).issubset(counterpart.cluster_secrets):
+            yield replace(target, cluster_secrets=secret_files)
 
 
 def _identify(target: DiscoveredTarget) -> Hashable:

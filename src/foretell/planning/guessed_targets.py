@@ -1,7 +1,7 @@
 """Remove the targets that discovery guessed, if their results would be misleading.
 
-Discovery only reads files. Some wrong guesses show only in a render, so this runs after all targets
-are planned. Each `TargetRollup` holds the results of one target.
+A *target* is one deployment on one cluster, such as `web` on `prod-eu`, and a `TargetRollup` holds
+its results. Some wrong guesses show only in a render, so this runs after all targets are planned.
 """
 
 import os
@@ -30,13 +30,13 @@ def remove_unproven_targets(
     """
     unproven = set()
     for rollup in list_targets(reports):
-        assumption = change.assumptions.get(rollup.target.resource_identifier)
+        assumption = change.guesses.assumptions.get(rollup.target.resource_identifier)
         if assumption is None or assumption.kind is not AssumptionKind.NO_DEPLOYER:
             continue
         if not rollup.changed_files or is_blocked(rollup):
             continue
 
-        is_plain = rollup.agents[0].invocation.agent.name == Tool.MANIFESTS
+        is_plain = rollup.first_agent_name == Tool.MANIFESTS
         head_files = [change.changes.head / path for path in rollup.changed_files]
         only_deletes = not any(map(os.path.lexists, head_files))
         if rollup.has_changes is False or (is_plain and only_deletes):
@@ -61,10 +61,10 @@ def remove_unused_defaults(
     targets = list_targets(reports)
 
     unused = set()
-    for identifier, sibling_identifiers in change.guessed_defaults.items():
+    for identifier, sibling_identifiers in change.guesses.chart_defaults.items():
         siblings = _select_with_applications(targets, sibling_identifiers)
         if not any(_renders(sibling) for sibling in siblings if not sibling.target.parent_id):
-            continue
+            continue  # no values file works either, so the chart itself may be broken
 
         defaults = _select_with_applications(targets, {identifier})
         if any(map(_violates_policy, defaults)):
@@ -101,10 +101,10 @@ def _violates_policy(rollup: TargetRollup) -> bool:
 
 
 def _renders(rollup: TargetRollup) -> bool:
-    """Return whether the chart itself renders. An error with a subject concerns another source."""
+    """Return whether the chart itself renders, even if an application that it deploys fails."""
     errors = (Reason.OLD_ERROR, Reason.NEW_ERROR)
     has_error = any(
-        diagnostic.reason in errors and not diagnostic.subject for diagnostic in rollup.diagnostics
+        diagnostic.reason in errors and diagnostic.is_top_level for diagnostic in rollup.diagnostics
     )
     return rollup.status is Status.COMPLETED and not has_error
 
@@ -124,8 +124,7 @@ def _needs_values_file(rollup: TargetRollup) -> bool:
         diagnostic.reason is Reason.PLACEHOLDER and diagnostic.is_preexisting
         for diagnostic in rollup.diagnostics
     )
-    is_new = rollup.target.change == "new"
-    return (is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
+    return (rollup.target.is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
 
 
 def _edits_disabled_template(rollup: TargetRollup) -> bool:

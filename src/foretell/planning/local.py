@@ -1,13 +1,14 @@
 """Read the change between two revisions that the user trusts, for a local plan.
 
 The inventory (`foretell.yaml`) is read at both revisions, so a plan also shows added and removed
-targets. A change must not weaken its own check, so the settings come from:
+applications. A change must not weaken its own check, so the settings come from:
 
     policies                     the base, plus any that the head adds
     `ignore`, `maskNames`, ...   the base
     `discovery`                  the base, or the work tree while its edits are uncommitted
 
-`pull_request.py` is the stricter variant for an untrusted head.
+If the base has no inventory, all of the head's settings apply. `pull_request.py` is the stricter
+variant for an untrusted head.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.planning.approvers import check_approvers, list_weakenings
-from foretell.planning.change import PlannedChange
+from foretell.planning.change import PlannedChange, TargetGuesses
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
@@ -115,10 +116,8 @@ async def read_local_change(
         origin=origin,
         packed_discovery=discovery_source.packed_discovery.without_overrides(),
         compare=inventories.base.compare,
-        assumptions=inventories.assumptions,
         is_discovered=inventories.is_discovered,
-        proposals=inventories.proposals,
-        guessed_defaults=inventories.guessed_defaults,
+        guesses=TargetGuesses.from_inventories(inventories),
     )
 
 
@@ -143,7 +142,7 @@ async def _find_inventory_files(
 ) -> _InventoryFiles:
     locator = locator.narrow(base.directory, head.directory, root)
     base_file = locator.find(base.directory)
-    # If neither revision has the inventory, it isn't committed yet, or git ignores it.
+    # If neither revision has an inventory, use the work tree's: it may be uncommitted or ignored.
     head_root = head.directory if base_file or locator.find(head.directory) else root
     head_file = locator.find(head_root)
 
@@ -161,7 +160,7 @@ async def _find_inventory_files(
 def _review_approvers(inventories: RevisionInventories, log: Callable[[str], None]) -> None:
     base = inventories.base
     head = inventories.head
-    # The head's stacks may have been discovered with the base's settings.
+    # Skip the check if `discovery` changed: the rules may name stacks that only the new one finds.
     if not differ_in_more_than_stacks(base.discovery, head.discovery):
         check_approvers(head.approvers, head)
 
@@ -184,13 +183,14 @@ def locate_inventory(file: Path | None, start: Path = Path()) -> tuple[Path, Inv
     path = (start / file).resolve() if file else start.resolve() / DEFAULT_FILE
     root = find_work_tree(path if file else path.parent)
 
-    relative_path = _find_typed_path(start / (file or DEFAULT_FILE), root) or path.relative_to(root)
+    unresolved_path = _find_unresolved_path(start / (file or DEFAULT_FILE), root)
+    relative_path = unresolved_path or path.relative_to(root)
     if file:
         return root, InventoryLocator((relative_path,))
     return root, InventoryLocator((relative_path, Path(DEFAULT_FILE)))
 
 
-def _find_typed_path(path: Path, root: Path) -> Path | None:
+def _find_unresolved_path(path: Path, root: Path) -> Path | None:
     """Return `path` relative to `root` with its links unresolved, or None if it bypasses `root`.
 
     If a change makes `foretell.yaml` a link to `lax.yaml`, the base must still be read from its own

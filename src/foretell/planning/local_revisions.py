@@ -24,7 +24,7 @@ class LocalCheckout:
 
     Attributes:
         revision: The name that the user gave, or `WORKTREE` for the uncommitted files.
-        checkout: The reference to that revision that agents get.
+        checkout: The location for renderers such as Helm. Its revision is "" for uncommitted files.
     """
 
     revision: str
@@ -57,7 +57,7 @@ async def choose_base(
         short_id = merge_base[:12]
         return ChosenBase(short_id, f"{short_id}, the merge base with {branch}")
 
-    await _resolve(checkouts, root, tip)  # a mistyped head gets its own error
+    await _resolve(checkouts, root, tip)  # raises a clearer error if the head doesn't exist
     if branch:
         raise InvalidRequest(
             f"{tip} and {branch} have no common commit in this clone: if it's shallow, run "

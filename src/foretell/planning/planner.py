@@ -1,4 +1,8 @@
-"""Plan deployments in this process. Each round of `commit.py` is one call of `Planner.plan`."""
+"""Plan deployments in this process.
+
+A *deployment* is an application or Terraform module that Foretell plans. A *target* is one
+deployment on one cluster or Terraform workspace, and an *agent*, such as `helm`, renders it.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -30,9 +34,9 @@ class Planner:
     """Plans deployments for one request, and evaluates the policies on their results.
 
     Attributes:
-        workspace: The workspace's slug.
-        invocations: Collects each call of an agent for a target, from all rounds. Copies of the
-            planner share it.
+        workspace: The slug of a tenant of the server, not a Terraform workspace.
+        invocations: Collects each call of an agent for a target, over all calls of `plan`. The
+            copy from `only_affected` shares it.
         results: Collects the results in the same way. Unlike reports, they have the whole objects.
     """
 
@@ -54,7 +58,7 @@ class Planner:
     ) -> list[PlanReport]:
         """Plan deployments concurrently, and return their reports in the same order.
 
-        `peers` aren't planned, but a Terraform stack may depend on one of theirs.
+        `peers` are other deployments. They aren't planned, but Terraform stacks may depend on them.
         """
         prepared = await asyncio.gather(*map(self.prepare, all_inputs))
         await self.runner.introduce_peers(prepared, peers)
@@ -81,7 +85,7 @@ class Planner:
         return await self.runner.prepare(self.workspace, self.request, inputs)
 
     async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
-        """Return a clone with recent history. Only a server has to fetch the `depth` commits."""
+        """Return the existing clone. The server's subclass fetches the last `depth` commits."""
         return Path(checkout.repository)
 
     def for_internal_use(self) -> Self:

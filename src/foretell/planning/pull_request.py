@@ -1,5 +1,8 @@
 """Decide what to plan for a pull request. A pipeline and a server share this (ADR 30).
 
+A *deployment* is an application or Terraform module, and a *target* is one deployment on one
+*resource*: a cluster or Terraform workspace.
+
 A pull request can edit the inventory, `foretell.yaml`. Its version can't be ignored, because it may
 add targets and values. But it must not weaken its own check, or send secrets elsewhere. So:
 
@@ -22,7 +25,7 @@ from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import Checkout
 from foretell.model.inventory import Inventory, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
-from foretell.planning.change import PlannedChange
+from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.configs import PullRequestConfigs, find_configs
 from foretell.planning.inventory_changes import describe_inventory_changes
 from foretell.system.reads import Changes
@@ -60,7 +63,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     all_inputs = planned.make_plan_inputs(files.base, files.head, changes)
     if configs.edited or configs.lost:  # otherwise, the head's config isn't used at all
         base_inputs = _group_base_inputs(configs, files)
-        # If only the inventory changes, the base's config renders the same files on both sides.
+        # Skip the base's targets if only the inventory changes, because they can't have a diff.
         if changes.files != set(paths):
             all_inputs = _add_base_targets(all_inputs, base_inputs)
         all_inputs = [
@@ -71,6 +74,12 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     check_approvers(head.approvers, planned.head)
     weakenings = list_weakenings(base.approvers, head.approvers, planned)
     changes_policies = base.inventory.policies != head.inventory.policies
+    review = InventoryReview(
+        changes=(*weakenings, *inventory_changes),
+        head_policies=head.inventory.policies if changes_policies else (),
+        approvers=tuple(sorted({*base.approvers, *head.approvers})),
+        warnings=(*locator.list_warnings(changes.head), *list_load_warnings(head, head_revision)),
+    )
 
     return PlannedChange(
         base=files.base,
@@ -83,20 +92,15 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         packed_discovery=base.packed_discovery.without_overrides(),
         compare=base.compare,
         policies=base.inventory.policies,
-        head_policies=head.inventory.policies if changes_policies else (),
-        approvers=tuple(sorted({*base.approvers, *head.approvers})),
-        inventory_changes=(*weakenings, *inventory_changes),
-        warnings=(*locator.list_warnings(changes.head), *list_load_warnings(head, head_revision)),
         is_discovered=planned.is_discovered,
         ambiguities=planned.ambiguities,
-        assumptions=planned.assumptions,
-        proposals=planned.proposals,
-        guessed_defaults=planned.guessed_defaults,
+        guesses=TargetGuesses.from_inventories(planned),
+        inventory_review=review,
     )
 
 
 def _group_base_inputs(configs: PullRequestConfigs, files: PullRequestFiles) -> _InputsBySlug:
-    """Return each deployment's inputs under the configs that the pull request can't edit."""
+    """Return each deployment's inputs under the trusted configs, those of `original` first."""
     inputs_by_slug: dict[str, list[PlanInputs]] = {}
     for config in filter(None, (configs.original, configs.lost)):
         for inputs in config.make_plan_inputs(files.base, files.head, files.changes):
@@ -133,10 +137,10 @@ def _restrict(
         authority = [base.inventory]
     else:
         authority = _list_discovered_authority(trusted, newcomers)
-    return replace(_with_settings_on_both_sides(inputs, settings), authority=tuple(authority))
+    return replace(_with_settings_in_both_revisions(inputs, settings), authority=tuple(authority))
 
 
-def _with_settings_on_both_sides(inputs: PlanInputs, settings: PlanSettings) -> PlanInputs:
+def _with_settings_in_both_revisions(inputs: PlanInputs, settings: PlanSettings) -> PlanInputs:
     base = inputs.base or Inventory()
     deployments = []
     for deployment in base.deployments:

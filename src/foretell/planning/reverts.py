@@ -9,6 +9,7 @@ another change of that field, but it only makes git agree with the cluster again
 
 To recognize this, an earlier commit is planned against both the base and the head. Somebody may
 have recreated the object in between, so the blocking finding becomes a note instead of vanishing.
+A `TargetRollup` holds the results of one *target*: a deployment on one cluster.
 """
 
 from collections import defaultdict
@@ -36,7 +37,7 @@ from foretell.system.git.changes import (
 )
 
 _RECENT_COMMITS = 20
-"""How far back in the target branch the refused commit may be. See the depth in `action.yml`."""
+"""How far back in the base branch the refused commit may be. See the depth in `action.yml`."""
 _MAX_CANDIDATES = 3
 """How many earlier commits are tried. Each costs two plans of the deployment."""
 _SHALLOW_HINT = (
@@ -66,7 +67,7 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
         return report
 
     try:
-        repository = await planner.fetch_history(base, _RECENT_COMMITS + 1)
+        repository = await planner.fetch_history(base, depth=_RECENT_COMMITS + 1)
     except AgentRejected:
         return report  # the findings still block
     commits = await list_states_before_changes(
@@ -104,7 +105,7 @@ async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
         parents = await read_parents(repository, commit)
         if not parents:
             return False  # the branch has no older commit
-        if await list_ancestors(repository, commit, 2) == [commit]:
+        if await list_ancestors(repository, commit, count=2) == [commit]:
             return True  # the commit has a parent, but the clone lacks it
         commit = parents[0]
     return False
@@ -172,7 +173,7 @@ def _list_amendments(
 
 def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
     if rollup.target.is_base_config:
-        return []  # history is planned with the head's config, which proves nothing about this one
+        return []  # earlier commits are only planned with the head's `foretell.yaml`
     return [
         finding
         for finding in rollup.findings
@@ -183,7 +184,7 @@ def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:
 def _may_add_object(rollup: TargetRollup, finding: Finding) -> bool:
     if is_unknown(rollup.diagnostics):
         return True
-    added = [change.title for change in rollup.resources if change.action is Action.ADD]
+    added = [changed.title for changed in rollup.resources if changed.action is Action.ADD]
     return finding.object in added
 
 
@@ -197,9 +198,9 @@ def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
     """Return whether a plan against an earlier commit proves that the field had this value."""
     if earlier is None or earlier.status is not Status.COMPLETED or is_unknown(earlier.diagnostics):
         return False
-    for change in earlier.resources:
-        if change.title == finding.object:
-            return change.action is Action.MODIFY and not change.immutable_fields
+    for changed in earlier.resources:
+        if changed.title == finding.object:
+            return changed.action is Action.MODIFY and not changed.immutable_fields
     return True  # the diff omits the object, so it's unchanged
 
 

@@ -4,7 +4,8 @@ A server splits `plan_commit` into jobs. The step `fan_out` calls `read_deployme
 plan those deployments' targets: the *first round*. The step `conclude` then runs the later rounds.
 It may run on another machine, so it fetches and reads the same two commits again.
 
-The *workspace* is the server's own, trusted config. The repository's config is untrusted.
+A *workspace* is a tenant of the server. Its config is trusted, and has one deployment, the *owner*,
+that stands for the whole repository. The deployments that the repository defines are untrusted.
 """
 
 import asyncio
@@ -46,15 +47,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, kw_only=True)
 class _StoredPlanPlanner(Planner):
-    """Plans within a stored plan. `owner` is the workspace's deployment for the repository."""
+    """Runs the later rounds of a plan that the server has stored."""
 
     stored_plan: Plan
     owner: Deployment
     provider: CheckoutProvider
 
     async def prepare(self, inputs: PlanInputs) -> PreparedPlan:
-        # All inputs come from the repository, also the assumed ones. With an owner, they get only
-        # the URLs and settings that the workspace allows.
+        # Setting the owner limits the inputs to the URLs and settings that the workspace allows.
         restricted = replace(inputs, owner=self.owner)
         # Agents cache renders by the id of the plan, so each round needs its own.
         plan = replace(self.stored_plan, id=PlanId(new_id()))
@@ -92,7 +92,7 @@ class PullRequestSteps:
         )
 
         change = await self._read_change(plan, settings, revisions)
-        for warning in change.warnings:
+        for warning in change.inventory_review.warnings:
             structlog.get_logger().warning("inventory.deprecated", plan_id=plan.id, detail=warning)
 
         names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
@@ -152,7 +152,7 @@ class PullRequestSteps:
             changes = await self._checkouts.compare(*fetched)
 
         origin = self._find_origin(plan, settings)
-        # Older deployments have stored the former default, and should get its warning too.
+        # Treat the former default file name as the default, so that its deprecation is reported.
         path = DEFAULT_FILE if settings.inventory == OLD_FILE else settings.inventory
         locator = InventoryLocator((Path(path),))
         files = PullRequestFiles(*revisions, changes, origin, locator)

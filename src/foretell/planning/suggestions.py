@@ -9,6 +9,7 @@ The report offers the block for `foretell.yaml`, for example:
 
 Most settings come from *diagnostics*, which describe something that a plan couldn't determine. A
 diagnostic carries the setting that resolves it as JSON. The others confirm discovery's guesses.
+A `TargetRollup` holds the results of one *target*, such as `web` on the cluster `prod-eu`.
 """
 
 import json
@@ -60,7 +61,7 @@ def collect_suggestions(
     for rollup in targets:
         for warning in _list_warnings(rollup):
             for_warnings += ((warning, setting) for setting in _list_settings(rollup, warning))
-    entries = _propose_entries(change.proposals, targets, change.listed_apps)
+    entries = _propose_entries(change.guesses.proposals, targets, change.listed_apps)
 
     merged = merge_suggestions([*for_files, *(setting for _, setting in for_warnings)])
     if entries:
@@ -111,12 +112,12 @@ def _list_settings(rollup: TargetRollup, diagnostic: Diagnostic) -> Iterator[Sug
     settings = _decode(diagnostic.suggestion)
     agent_config = {key: settings.pop(key) for key in _AGENT_KEYS if key in settings}
     if agent_config:
-        yield {"overrides": {f"agent:{_get_agent_name(rollup)}": {"jobAgentConfig": agent_config}}}
+        yield {"overrides": {f"agent:{rollup.first_agent_name}": {"jobAgentConfig": agent_config}}}
     if settings:
         yield cast(Suggestion, settings)
 
-    # No setting makes a Flux or Argo CD object follow this revision instead of a tag or an
-    # artifact. But its path can be planned without it.
+    # If a Flux or Argo CD object tracks a tag or an artifact, no setting makes it read this
+    # revision. So suggest listing its path, which Foretell then renders directly.
     if diagnostic.reason in _OTHER_SOURCES and not diagnostic.suggestion:
         yield from _declare_deployed_paths(rollup)
 
@@ -163,7 +164,7 @@ def _propose_entries(
         if has_failed and _is_helmfile_default(rollup):
             paths_with_invalid_default.add(path)
 
-    # Teams make helmfile's `default` invalid, so that nobody forgets `--environment`.
+    # Don't suggest a failing helmfile `default`: teams break it to enforce `--environment`.
     for path in paths_with_invalid_default:
         environments = entries.get(path)  # a list of names, unless the entry has options
         if isinstance(environments, list) and len(environments) > 1:
@@ -172,15 +173,9 @@ def _propose_entries(
 
 
 def _is_failure_of_target(diagnostic: Diagnostic) -> bool:
-    # With a subject, it's about one release or object within the target.
-    return diagnostic.reason in _RENDER_FAILURES and not diagnostic.subject
+    return diagnostic.reason in _RENDER_FAILURES and diagnostic.is_top_level
 
 
 def _is_helmfile_default(rollup: TargetRollup) -> bool:
-    is_helmfile = _get_agent_name(rollup) == Tool.HELMFILE
+    is_helmfile = rollup.first_agent_name == Tool.HELMFILE
     return is_helmfile and rollup.target.environment_name == UNNAMED_ENVIRONMENT
-
-
-def _get_agent_name(rollup: TargetRollup) -> str:
-    """Return the name of a discovered target's only agent, such as `helm`."""
-    return rollup.agents[0].invocation.agent.name

@@ -126,7 +126,7 @@ async def plan_job(
     files = PullRequestFiles(base, merged, changes, await read_origin(root), locator)
     with reject_expensive_input("finding the deployments of the repository"):
         change = await sandbox.run(read_pull_request, files)
-    for warning in change.warnings:
+    for warning in change.inventory_review.warnings:
         typer.echo(escape_invisible(f"warning: {warning}"), err=True)
 
     path = change.inventory_paths[0]
@@ -141,7 +141,8 @@ async def plan_job(
     options = replace(options, pull_request=job.ref, tag=options.tag or head.revision)
     report = await plan_change(change, options, progress, settings, isolation=sandbox)
 
-    if not options.only_agent and (error := await _validate_rules(change.head_policies, settings)):
+    review = change.inventory_review
+    if not options.only_agent and (error := await _validate_rules(review.head_policies, settings)):
         plans = (*report.plans, _make_failed_plan(job, error))
         report = replace(report, plans=plans, risk=Risk.BLOCKED)
 
@@ -149,7 +150,7 @@ async def plan_job(
         from foretell.approvals.overrides import digest_change  # slow to import
 
         report = replace(report, change_digest=digest_change(changes, job.ref.sha))
-    return replace(report, base=base.revision, files_url=job.files_url, approvers=change.approvers)
+    return replace(report, base=base.revision, files_url=job.files_url, approvers=review.approvers)
 
 
 async def _validate_rules(policies: Sequence[Policy], settings: Settings) -> str | None:

@@ -77,7 +77,7 @@ def suggest_entries(
         if not (readers or is_terraform or is_within(file.path, ambiguous_paths)):
             orphans.append(file.path)
 
-    deployed_paths = [proposal.path for proposal in change.proposals.values()]
+    deployed_paths = [proposal.path for proposal in change.guesses.proposals.values()]
     deployed_paths += [file.path for file in files if not file.is_unread]
     for path in _collapse_to_directory(orphans, deployed_paths):
         yield make_suggestion(**declare_path(glob.escape(path), []))
