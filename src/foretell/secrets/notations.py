@@ -18,7 +18,7 @@ from foretell.secrets.search import PatternSet, Span
 
 _RAW_STRING: Final = r""""[^"\n]*"|'[^'\n]*'"""
 # `"a\"b"`, but not `"C:\" b="c"`, in which the backslash is a literal character.
-_ESCAPED_STRING: Final = r'"(?:[^"\\\n]|\\.)*+(?<![= ])"(?![^\s,;)&|<>])'
+_ESCAPED_STRING: Final = r'"(?>[^"\\\n]|\\.)*+(?<![= ])"(?![^\s,;)&|<>])'
 _NESTED_STRING: Final = r'\\"[^"\\\n]*+\\"'  # as in `sh -c "login --token \"abc\""`
 _QUOTED: Final = rf"{_ESCAPED_STRING}|{_NESTED_STRING}|{_RAW_STRING}"
 _SHELL_WORD: Final = rf"(?:{_QUOTED}|[^\s\"'`;|&<>]+)"

@@ -38,7 +38,7 @@ _UNSUPPORTED_SETTING = re.compile(
 )
 # Group 1 is quoted text, an escape or `${…}`, in which `#` starts no shell comment.
 _QUOTED_OR_COMMENT = re.compile(
-    r"""(?s)('[^']*+'?|"(?:\\.|[^"\\])*+"?|\\.#?|\$\{[^}]*+\}?)|(?<![^\s;])#[^\n]*+"""
+    r"""(?s)('[^']*+'?|"(?>\\.|[^"\\])*+"?|\\.#?|\$\{[^}]*+\}?)|(?<![^\s;])#[^\n]*+"""
 )
 _VARIABLE = re.compile(r"\$\{?(\w++)\}?")
 
