@@ -14,7 +14,7 @@ from functools import partial
 
 from foretell.discovery.names import PathNames, read_names
 from foretell.discovery.references import find_helmfile_paths, simplify
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex
 from foretell.text.paths import find_reachable, join
 
 DEFAULT_ENVIRONMENT = "default"
@@ -48,12 +48,12 @@ class Helmfiles:
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
         self.paths = self._index_path_patterns()
 
-    def list_environments(self, root: str) -> dict[int, list[str]]:
+    def list_environments(self, root: str) -> dict[RevisionIndex, list[str]]:
         """Return the environments of a root in each revision (`BASE`, `HEAD`) that has it."""
         helmfiles = [file for file in self._list_yaml_files(root) if file in self._parts]
         parts = {part for file in helmfiles for part in self._parts[file]}
 
-        declared: dict[int, set[str]] = {}
+        declared: dict[RevisionIndex, set[str]] = {}
         for revision in self._files.list_revisions(root):
             contents = (self._files.revisions[revision].read(part) or b"" for part in parts)
             declared[revision] = {

@@ -30,7 +30,7 @@ from foretell.discovery.references import (
 from foretell.discovery.units import TerragruntUnits
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.terraform.graph.configuration import marks_root_module
 from foretell.text.paths import join, list_parents
@@ -48,8 +48,6 @@ _METADATA = re.compile(r"(?m)^(metadata|items):")
 # A line that starts with a Go or Jinja template tag.
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
 
-RevisionIndex = int
-"""`BASE` or `HEAD`: a position in `RepositoryFiles.revisions`. The older revision is lower."""
 _RevisionsByPath = dict[str, set[RevisionIndex]]
 
 

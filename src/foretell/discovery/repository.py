@@ -16,7 +16,6 @@ from foretell.discovery.declared import build_declared_targets
 from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
 from foretell.discovery.roots import find_roots
@@ -30,7 +29,7 @@ from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest
-from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex
 from foretell.text.globs import matches_any
 
 

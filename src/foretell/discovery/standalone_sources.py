@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.layout import RevisionIndex, is_skipped
+from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import BASE, HEAD
+from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
 from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
 from foretell.model.names import TargetNames
 from foretell.model.rollup import ASSUMED

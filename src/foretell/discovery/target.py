@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from foretell.discovery.layout import RevisionIndex
 from foretell.discovery.terraform.variants import StackVariant
+from foretell.kubernetes.sources.files import RevisionIndex
 from foretell.model.names import TargetNames
 
 

@@ -22,7 +22,7 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
-from foretell.discovery.layout import RepositoryLayout, RevisionIndex, read_layout
+from foretell.discovery.layout import RepositoryLayout, read_layout
 from foretell.discovery.names import (
     PathNames,
     is_generic,
@@ -36,7 +36,7 @@ from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import RepositoryFiles, is_within
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex, is_within
 from foretell.text.globs import matches_any
 from foretell.text.nested import get_field
 from foretell.text.stages import is_production

@@ -77,7 +77,7 @@ class _SourceFinder:
         """Yield a source for each revision of each unplanned render of a file."""
         deployed = self._collect_deployed_paths(uses)
         for path in sorted(self._graph.find_all_readers(file)):
-            if self._is_renderable(path) and not self._is_accounted_for(path, deployed):
+            if self._is_renderable(path) and not self._needs_no_guess(path, deployed):
                 yield from self._list_renders(path, uses)
 
     def list_moved_sources(
@@ -91,7 +91,7 @@ class _SourceFinder:
         removed: list[DiscoveredTarget] = []
         added: list[DiscoveredTarget] = []
         for path in readers & kustomizations:
-            if is_skipped(f"{path}/") or self._is_accounted_for(path, deployed):
+            if is_skipped(f"{path}/") or self._needs_no_guess(path, deployed):
                 continue
             guesses = self._builder.build(path).targets
             revisions = [guess.revision for guess in guesses]
@@ -127,7 +127,7 @@ class _SourceFinder:
         is_in_both = all(not revision.files.isdisjoint(markers) for revision in revisions)
         return is_in_both and not is_skipped(markers[0])
 
-    def _is_accounted_for(self, path: str, deployed: Set[str]) -> bool:
+    def _needs_no_guess(self, path: str, deployed: Set[str]) -> bool:
         """Return whether a path is excluded, deployed, or included by a deployed path."""
         if path in deployed or self._builder.is_excluded(path):
             return True

@@ -10,8 +10,9 @@ import posixpath
 import re
 from functools import cached_property
 
-from foretell.discovery.layout import RepositoryLayout, RevisionIndex, is_skipped
+from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
+from foretell.kubernetes.sources.files import RevisionIndex
 from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.stack import is_generated

@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.layout import RepositoryLayout, RevisionIndex
+from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.terraform.atlantis import read_atlantis_config
 from foretell.discovery.terraform.carry_over import carry_over_stacks
 from foretell.discovery.terraform.detected import StackDetector
@@ -33,7 +33,7 @@ from foretell.discovery.terraform.list_writer import (
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
-from foretell.kubernetes.sources.files import BASE, HEAD
+from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
 

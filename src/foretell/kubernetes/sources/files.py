@@ -15,7 +15,8 @@ from foretell.system.tree import is_inside_any
 from foretell.text.globs import expand_pattern
 from foretell.text.paths import join, list_parents
 
-# Indices into `RepositoryFiles.revisions`. A single checkout, as in `foretell init`, is the base.
+RevisionIndex = int
+"""A position in `RepositoryFiles.revisions`. A single checkout is `BASE`."""
 BASE = 0
 HEAD = 1
 
