@@ -86,7 +86,7 @@ class TargetReport:
     def make_document(self, *, full: bool = False) -> dict[str, Any]:
         """Return the JSON document. With `full`, each change includes `before` and `after`."""
         counts = asdict(self.summary.resource_changes)
-        # This only applies to plans, where Flux or Argo CD can withhold a change.
+        # `unapplied` counts the changes that Flux or Argo CD withholds, which only a plan has.
         del counts["unapplied"]
         return {
             "hasChanges": self.target.has_changes,

@@ -14,8 +14,8 @@
     a restart                the object's row, or else a sentence in `list_effects`
     a new version label      counted in `list_effects`, without a diff
 
-A *target* is one planned cluster, application or Terraform stack, and a `TargetRollup` holds its
-results. Its *destination* is the cluster or environment by which the report refers to it.
+A *target* is one deployment on one resource, such as `web` on `prod-eu`, and a `TargetRollup` holds
+its results. Its *destination* is the cluster or environment by which the report refers to it.
 """
 
 from collections.abc import Iterator
@@ -53,7 +53,7 @@ from foretell.report.sections.commit_diffs import (
 from foretell.report.sections.deletions import is_deleted_or_kept, loses_data
 from foretell.report.sections.effects import describe_restarts, explain_no_changes
 from foretell.report.sections.files import list_commit_notices
-from foretell.report.sections.findings import RESTARTS, FindingLine, sort_lines
+from foretell.report.sections.findings import FindingLine, sort_lines
 from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
 from foretell.report.sections.preexisting import list_preexisting_facts
@@ -102,7 +102,7 @@ class ReportLayout:
         """The findings, denials, errors, deletions, diagnostics and notes, most urgent first."""
         lines = list_alerts(self.targets, self.destinations, self.report.files, self._removed_names)
         # `list_effects` and `changes` report the restarts.
-        lines = [line for line in lines if line.label != RESTARTS and not line.is_downtime]
+        lines = [line for line in lines if not line.is_restart_note]
         lines += list_missing_results(self.groups, self.destinations)
         if not self.headline.names_removal:  # a more urgent problem has taken the headline
             lines += list_removals(self._applications, self.destinations)

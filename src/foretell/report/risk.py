@@ -6,8 +6,8 @@
     routine    images and charts only get minor updates, such as 1.3.10 → 1.3.11
     none       only documentation changes, or the same objects are rendered
 
-Each changed file and each affected target (a cluster, application or Terraform stack) is rated, and
-the worst rating wins. docs/guides/updates.md has the rules for users.
+Each changed file and each affected target (one deployment on one resource, such as `web` on
+`prod-eu`) is rated, and the worst rating wins. docs/guides/updates.md has the rules for users.
 
 People merge `none` and `routine` unseen, and the author may be hostile. So the checks are allow
 lists, and everything else needs review. This module checks the rendered objects. The templates and
@@ -68,7 +68,10 @@ def _assess_file(file: ChangedFile) -> Risk:
 
 
 def _assess_target(rollup: TargetRollup) -> Risk:
-    """Rate a target, except for its field values, which `_has_only_minor_updates` checks."""
+    """Rate a target, except for its field values, which `_has_only_minor_updates` checks.
+
+    Checks for worse ratings must come first. Those with the same rating can be in any order.
+    """
     if _has_unknown_changes(rollup):
         return Risk.UNKNOWN
 
@@ -116,7 +119,7 @@ def _passes_checks(rollup: TargetRollup) -> bool:
 
 
 def _is_routine(finding: Finding) -> bool:
-    # An object that can't be checked, such as one without a CRD, stays valid with another version.
+    # Restarts are normal for an update. So is a check that the base skips too, as without a CRD.
     return finding.check in (Check.RESTART, Check.DOWNTIME) or is_preexisting_limit(finding)
 
 

@@ -33,18 +33,21 @@ MAX_DIFF_LINES = 500
 PIPE_WIDTH = 160
 """Width of tables outside a terminal. Rich's default, 80, would wrap names."""
 _STYLE_BY_STATUS = {
+    # The result of a target or plan
     "changed": "yellow",
     "errored": "bold red",
     "unknown": "magenta",
     "unsupported": "dim",
     "unchanged": "green",
     "computing": "cyan",
+    # The action on an object
     "add": "green",
     "modify": "yellow",
     "delete": "red",
     "replace": "red",
     "no-op": "dim",
     "kept": "magenta",
+    # `FindingLine.tone`
     "denied": "red",
     "warning": "yellow",
     "note": "dim",

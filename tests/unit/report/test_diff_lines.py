@@ -2,7 +2,12 @@
 
 import pytest
 
-from foretell.report.diffs.lines import MAX_LINE_LENGTH, DiffLine, format_diff_lines, shorten_lines
+from foretell.report.diffs.lines import (
+    MAX_LINE_LENGTH,
+    DiffLine,
+    format_diff_lines,
+    limit_line_width,
+)
 from foretell.text.diff.unified import diff_texts
 
 LONG_LINE = "".join(f'{{"id": {index}}}, ' for index in range(200))
@@ -15,7 +20,7 @@ def make_diff_lines(before: str, after: str) -> list[DiffLine]:
 
 
 def get_emphasis(line: DiffLine) -> str:
-    return line.text[line.changed.start : line.changed.stop]
+    return line.text[line.changed.start : line.changed.stop] if line.changed else ""
 
 
 def test_the_changed_part_of_a_line_is_emphasized() -> None:
@@ -53,8 +58,8 @@ def test_a_long_diff_is_cut_and_missing_lines_are_counted() -> None:
 
 def test_a_long_line_is_shortened_in_plain_text_too() -> None:
     short = diff_texts("a: 1\n", "a: 2\n").text
-    assert shorten_lines(short) == short
-    assert len(shorten_lines(diff_texts(f"a: {LONG_LINE}1\n", f"a: {LONG_LINE}2\n").text)) < 400
+    assert limit_line_width(short) == short
+    assert len(limit_line_width(diff_texts(f"a: {LONG_LINE}1\n", f"a: {LONG_LINE}2\n").text)) < 400
 
 
 def test_a_removed_line_may_look_like_a_diff_header() -> None:

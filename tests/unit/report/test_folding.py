@@ -16,7 +16,7 @@ from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.comparison import list_object_diffs
 from foretell.report.diffs.diff_groups import group_diffs
-from foretell.report.diffs.lines import truncate_diff_lines
+from foretell.report.diffs.lines import limit_line_count
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
@@ -96,9 +96,7 @@ def test_a_denied_variant_comes_first_and_shows_its_whole_change() -> None:
     [(2, ["@@ a"]), (3, ["@@ a", "-1", "+3"]), (7, ["@@ a", "-1", "-2", "+3", "+4"])],
 )
 def test_a_truncated_diff_never_looks_like_a_deletion(limit: int, expected: list[str]) -> None:
-    assert (
-        truncate_diff_lines(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == expected
-    )
+    assert limit_line_count(["@@ a", "-1", "-2", "+3", "+4", "@@ b", "-5", "+6"], limit) == expected
 
 
 def test_minor_diffs_are_cut_before_others() -> None:

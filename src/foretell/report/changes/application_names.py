@@ -1,8 +1,8 @@
 """Guess which application a target or a changed object belongs to.
 
-A target is one planned cluster, application or Terraform stack, and its name is usually the answer.
-But a *collection*, which has a generic name such as `apps` or `infra`, can hold many applications.
-Its objects are then named after the first of these that exists:
+A *target* is one deployment on one resource, such as `web` on `prod-eu`, and its name is usually
+the answer. But a *collection*, which has a generic name such as `apps` or `infra`, can hold many
+applications. Its objects are then named after the first of these that exists:
 
     the Helm release             deployed by HelmRelease/shop/cart      ->  cart
     the directory                in apps/orders/prod/config.yaml        ->  orders
@@ -94,7 +94,11 @@ class ApplicationNamer:
     def _guess_from_object(
         self, rollup: TargetRollup, change: ResourceChange, target_name: str
     ) -> str | None:
-        """Return a better name for an object's application than `target_name`, if there is one."""
+        """Return a better name for an object's application than `target_name`, if there is one.
+
+        The evidence goes from strong to weak: the object itself, its release, its directory and
+        its namespace. Each `return None` stops where the target's name beats all that follows.
+        """
         if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
 

@@ -1,15 +1,15 @@
 """Regroup a report's changes by application or Terraform stack, for the headline.
 
-A `ChangeGroup` holds targets (planned clusters, applications or stacks) with equal changes. A
-headline such as "web 1.0 → 1.1 on dev and prod" needs the opposite view: one application, with its
-changes on all targets.
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. A `ChangeGroup` holds
+targets with equal changes. A headline such as "web 1.0 → 1.1 on dev and prod" needs the opposite
+view: one application, with its changes on all targets.
 """
 
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
@@ -107,7 +107,6 @@ class ApplicationChange:
 
     @cached_property
     def images(self) -> list[Update]:
-        """The distinct image updates."""
         updates = (update for change in self.changes for update in list_image_updates(change))
         return list(dict.fromkeys(updates))
 
@@ -138,12 +137,10 @@ class ApplicationChange:
         """Whether the application is deleted on all targets where it changes."""
         return self._has_overall_effect(Effect.DELETED, target_change="removed")
 
-    def _has_overall_effect(self, effect: Effect, *, target_change: str) -> bool:
-        """Return whether `effect` applies to the whole application, and not just to some objects.
-
-        Args:
-            target_change: The `TargetState.change` of a target that has this effect as a whole.
-        """
+    def _has_overall_effect(
+        self, effect: Effect, *, target_change: Literal["new", "removed"]
+    ) -> bool:
+        """Return whether `effect` applies to the whole application, not just to some objects."""
         objects = [change for change in self.changes if change.is_object]
         # Kept objects don't count, because Helm keeps the CRDs of a release that is removed.
         effects = {change.effect for change in objects} - {Effect.KEPT, Effect.NONE}

@@ -1,6 +1,6 @@
 """Group targets with equal changes, so that reviewers read a few groups instead of 200 targets.
 
-A target (`TargetRollup`) is one cluster, application or Terraform stack, with its plan results.
+A *target* (`TargetRollup`) is one deployment on one resource, such as `web` on `prod-eu`.
 
     dev, staging    Deployment web gets a new image
     prod            Deployment web gets a new image, and Service web is deleted
@@ -37,6 +37,7 @@ from foretell.text.wording import format_count
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each change group instead of each target."""
+_RANK_WITHOUT_CHANGES = len(RANKS)  # a lower rank is more dangerous
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 
 
@@ -110,7 +111,6 @@ class ChangeGroup:
 
     @property
     def category(self) -> TargetCategory:
-        """Return the targets' common category, such as changed or errored."""
         return classify_target(self.targets[0])
 
     @cached_property
@@ -127,7 +127,7 @@ class ChangeGroup:
     @property
     def rank(self) -> float:
         """Return a sort key that puts change groups with risky changes, errors or denials first."""
-        rank = rank_by_risk(self.changes[0].change) if self.changes else len(RANKS)
+        rank = rank_by_risk(self.changes[0].change) if self.changes else _RANK_WITHOUT_CHANGES
         has_failed = self.category is TargetCategory.ERRORED or is_blocked(self.targets[0])
         return min(rank, DENIAL_RANK) if has_failed else rank
 
@@ -228,10 +228,10 @@ def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
         for change in result.resources:
             yield ChangeVariant(change, result.kind)
 
-        if result.kind == UNRENDERED:
+        if result.kind == UNRENDERED:  # there are no objects, so show the changed input files
             for change in list_input_changes(result):
                 yield ChangeVariant(change, result.kind)
-        # An agent may return output although nothing changes.
+        # Skip a diff that is known to change nothing. `has_changes` is None if that is unknown.
         elif result.diff and not result.resources and result.has_changes is not False:
             # Helm values only repeat the changes of the objects that are rendered from them.
             is_redundant = result.kind == VALUES and any(

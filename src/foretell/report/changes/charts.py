@@ -32,12 +32,19 @@ def list_new_artifacts(change: ResourceChange) -> Iterator[str]:
 def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
     """Like `list_new_charts`, for the fields of a Chart.yaml or a kustomization.
 
-    `list_dependency_updates` in `updates.py` parses this format.
+    The texts are stored in `ChangedFile.charts`, and `parse_dependency` reads them back.
     """
     for field in fields:
         match = _DEPENDENCY_VERSION.fullmatch(field.path)
         if match and _changes_version(field):
             yield f"{match['chart']} {field.old} → {field.new}"
+
+
+def parse_dependency(text: str) -> tuple[str, str, str]:
+    """Split `redis 19.6.4 → 20.0.1` into the chart's name, old version and new version."""
+    name_and_old, _, new = text.partition(" → ")
+    name, _, old = name_and_old.partition(" ")
+    return name, old, new
 
 
 def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:

@@ -1,7 +1,7 @@
 """Write where a change happens: "on prod-eu", "in orders on staging" or "on 12 clusters".
 
-A target (one planned cluster, application or Terraform stack) has up to four names: its deployment,
-environment, cluster and application. They often repeat each other, so a report uses only two: the
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. Its deployment,
+environment, cluster and application often have the same name, so a report uses only two names: the
 application, and the *destination*, which is a cluster or an environment.
 
     environment   cluster   destination
@@ -21,7 +21,8 @@ from foretell.report.changes.quoting import quote_name
 from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
-"""A key that is equal for lists of targets that cover the same destinations and stacks."""
+"""Pairs of (Terraform stack, destination). Kubernetes targets have `_NO_STACK`."""
+_NO_STACK = ""
 _MAX_NAMES = 3
 
 
@@ -136,13 +137,10 @@ class Destinations:
         return self.locate_applications(targets) if are_stacks else self.locate(targets)
 
     def list_scopes(self, targets: Iterable[TargetRollup]) -> Scopes:
-        """Return the scopes in which the names of these targets' objects are unique.
-
-        A scope is a destination for Kubernetes, and one stack in a destination for Terraform.
-        """
+        """Return the scopes in which the names of these targets' objects are unique."""
         scopes = set()
         for rollup in targets:
-            stack = self.namer.name_target(rollup) if is_stack(rollup) else ""
+            stack = self.namer.name_target(rollup) if is_stack(rollup) else _NO_STACK
             scopes.add((stack, self._by_target_id[rollup.target.id]))
         return frozenset(scopes)
 
@@ -209,7 +207,7 @@ def _name_cluster(rollup: TargetRollup, default_deployment: str) -> str:
     target = rollup.target
     environment = target.environment_name
     if rollup.names:  # set by discovery
-        # A table needs a label even for a target that has neither destination nor environment.
+        # `ASSUMED` is the placeholder environment of a chart or directory rendered on its own.
         fallback = rollup.names.application if environment == ASSUMED else environment
         return rollup.names.destination or fallback
 

@@ -4,7 +4,7 @@ The JSON report publishes them, and the server stores "Reviewed" marks under the
 input, including a prefix such as "review1", makes earlier digests stop matching.
 
 Two new passwords have the same masked diff. Where that matters, a digest also includes the hashes
-of the full content of each target (a cluster, application or Terraform stack).
+of the full content of each target (one deployment on one resource, such as `web` on `prod-eu`).
 """
 
 from collections.abc import Iterable, Sequence
@@ -44,7 +44,7 @@ def digest_review(
 ) -> str:
     """Digest a group's changes and failed rules. Normally, targets may join or leave the group."""
     if any(map(is_destructive, targets[0].resources)):
-        # A deletion or replacement on one more target needs a new review.
+        # The strictest case goes first: deleting or replacing on one more target needs a review.
         contents = set(map(_make_content_key, targets))
     elif has_incomplete_diff or any(map(_has_unlisted_changes, targets)):
         # A different hidden value, or one more environment, needs a new review.

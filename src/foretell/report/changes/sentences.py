@@ -33,6 +33,7 @@ _GENERIC_KEYS = frozenset(
 )
 """Keys that are too generic to name the section of an object that changes."""
 _OBJECT_TITLE = re.compile(r"(?<![\w/.-])([A-Z][a-zA-Z0-9]{2,60}+)/((?>[\w@*/-]|[.:](?=\w))++)")
+"""Matches `Deployment/web`, but not inside a path or URL, and without a final period or colon."""
 
 
 class Verb(NamedTuple):
@@ -187,11 +188,15 @@ def format_versions(update: Update) -> str:
 def is_named_by(update: Update, name: str) -> bool:
     """Return whether the update is unnamed, or either name contains the other as whole words."""
     shorter, longer = sorted((update.name, name), key=len)
-    return not update.name or f"-{shorter}-" in f"-{longer}-"
+    return update.changes_repository or f"-{shorter}-" in f"-{longer}-"
 
 
 def _describe_action(change: ResourceChange) -> Predicate | None:
-    """Describe a change of the whole object. Return None for an ordinary update of its fields."""
+    """Describe a change of the whole object. Return None for an ordinary update of its fields.
+
+    The `effect` on the deployed object takes precedence over the `action`: a manifest can be
+    deleted while its object stays in the cluster.
+    """
     reason = f" ({change.reason})" if change.reason else ""
     match change.effect:
         case Effect.CREATED:
@@ -209,7 +214,7 @@ def _describe_action(change: ResourceChange) -> Predicate | None:
         case _:
             pass
 
-    if READ_DURING_APPLY in change.notes:
+    if READ_DURING_APPLY in change.notes:  # a Terraform data source
         return (Phrase(_IS, READ_DURING_APPLY),)
     if change.action is Action.NO_OP:
         if change.result_kind == PLAN_KIND and change.tags:  # such as a Terraform import or move

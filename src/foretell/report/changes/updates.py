@@ -15,11 +15,13 @@ from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.changes.charts import list_declared_versions
+from foretell.report.changes.charts import list_declared_versions, parse_dependency
 from foretell.text.diff.fields import FieldChange
 
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
+
+# Manifests are untrusted. The bounds of 200 and the possessive `+` only limit the matching time.
 _CHART_LABEL = re.compile(r'labels(?:\.chart|\["helm\.sh/chart"\])\Z')
 _RENDERED_SETTING = re.compile(
     r"spec\.(?:values|patches|images|components|postBuild|postRenderers|path"
@@ -27,20 +29,26 @@ _RENDERED_SETTING = re.compile(
 )
 """Matches the fields of a deployer whose effect shows in the objects that it renders."""
 _MAJOR_VERSION = re.compile(r"v?(\d{1,3})(?:[.-]|\Z)")
+"""Matches the `7` of `v7.2`. Longer numbers, as in the date `2024.05.1`, aren't major versions."""
 _NAME_AND_VERSION = re.compile(r"(?P<name>.{1,200}?)-(?P<version>v?\d++\.\d++\.\d++.*+)")
 """Matches the value of a chart label, such as `cert-manager-v1.21.0`."""
 
 
 class Update(NamedTuple):
-    """A new version of a chart or an image, such as `Update("redis", "7.2", "7.4")`.
-
-    If an image moves to a different repository, there is no common name. `name` is then empty, and
-    `old` and `new` are the full image references.
-    """
+    """A new version of a chart or an image, such as `Update("redis", "7.2", "7.4")`."""
 
     name: str
     old: str
     new: str
+
+    @classmethod
+    def between_repositories(cls, old_image: str, new_image: str) -> "Update":
+        """Return the switch to another image, with full references and no common name."""
+        return cls(name="", old=old_image, new=new_image)
+
+    @property
+    def changes_repository(self) -> bool:
+        return not self.name
 
     @property
     def bare_old(self) -> str:
@@ -53,9 +61,8 @@ class Update(NamedTuple):
 
     @property
     def is_major(self) -> bool:
-        """Whether the image's repository or the first number of the version changes."""
         old, new = (_MAJOR_VERSION.match(version) for version in (self.old, self.new))
-        return not self.name or bool(old and new and old[1] != new[1])
+        return self.changes_repository or bool(old and new and old[1] != new[1])
 
 
 def list_image_updates(change: ResourceChange) -> Iterator[Update]:
@@ -66,7 +73,7 @@ def list_image_updates(change: ResourceChange) -> Iterator[Update]:
         has_same_path = old_image.rpartition("/")[0] == new_image.rpartition("/")[0]
 
         if old_name != new_name or not has_same_path:
-            yield Update(name="", old=old_image, new=new_image)
+            yield Update.between_repositories(old_image, new_image)
         elif old_tag != new_tag:
             yield Update(new_name, old_tag, new_tag)
         else:  # only the digest is added, removed or changed
@@ -91,10 +98,7 @@ def list_dependency_updates(rollup: TargetRollup, files: Iterable[ChangedFile]) 
     """Yield the chart updates in the Chart.yaml and kustomization files that a target reads."""
     for file in files:
         if rollup.target.id in file.targets:
-            for text in file.charts:  # `redis 19.6.4 → 20.0.1`, from `list_new_dependencies`
-                name_and_old, _, new = text.partition(" → ")
-                name, _, old = name_and_old.partition(" ")
-                yield Update(name, old, new)
+            yield from (Update(*parse_dependency(text)) for text in file.charts)
 
 
 def find_new_versions(changes: Iterable[ResourceChange]) -> NewVersions:

@@ -1,7 +1,7 @@
 """Choose the diffs of a report: each distinct change once, the most dangerous first.
 
-The input already merges equal changes of one object across targets (clusters, applications or
-Terraform stacks). This module also merges across objects:
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. The input already merges
+equal changes of one object across targets. This module also merges across objects:
 
 1. Rank each change, and remove the hunks that only repeat a new version.
 2. Group the objects that change in the same way.
@@ -36,17 +36,15 @@ from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count
 
 _MAX_UNMERGED_DIFFS = 3
-"""Up to this many objects with the same change each get their own diff. More share one diff.
-
-If the change affects only metadata, such as labels, the objects always share one diff.
-"""
+"""Up to this many objects with the same change each get their own diff. More share one diff."""
 _MAX_SCHEMA_LINES = 30
 """If several CRDs have a diff with more lines, only the first is shown. They can be megabytes."""
 _MAX_LISTED_NAMES = 10
 _UNKNOWN = "(known after apply)"
 _NESTED_CONTEXT = re.compile(r" {9,}+(?!# \()")
-"""Matches a line that is deeper than a resource's attributes, except "# (2 unchanged ...)"."""
+"""Matches plan lines indented past a resource's attributes, except "# (2 unchanged ...)"."""
 _CONTAINER = re.compile(r"\bspec\.[\w.]{0,60}?containers\[[\w-]+\]")
+"""Matches `spec.template.spec.containers[web]`. The bound only limits the matching time."""
 _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
 
@@ -129,7 +127,6 @@ def group_diffs(
 def _rank_changes(
     groups: Sequence[ChangeGroup], omitted: Container[SharedChange]
 ) -> Iterator[_RankedChange]:
-    """Yield each distinct change with its risk rank, and repeated version bumps removed."""
     with_diffs = [shared for shared in list_shared_changes(groups) if shared.change.diff]
     versions = find_new_versions(shared.change for shared in with_diffs)
     unblocked_changes = set[SharedChange]()
@@ -144,8 +141,10 @@ def _rank_changes(
         change = shared.change
         rank = rank_by_risk(change)
         # Dangerous changes and Terraform's plan text are shown in full.
-        show_all = not change.is_object_update or rank <= DENIAL_RANK or bool(change.plan_text)
-        without_bumps = collapse_version_bumps(change, None if show_all else versions)
+        if not change.is_object_update or rank <= DENIAL_RANK or change.plan_text:
+            without_bumps = CollapsedChange.in_full(change)
+        else:
+            without_bumps = collapse_version_bumps(change, versions)
 
         # If some targets pass, a change that only blocked targets get probably caused the denial.
         may_cause_denial = shared not in unblocked_changes and is_blocked(shared.targets[0])
@@ -183,6 +182,8 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     """Return a key that is equal for changes that may share a diff.
 
     Only one diff per key is shown, so a key must cover each value that reviewers need (ADR 50).
+    The first matching case wins. Put changes that must never share a diff at the top, and a new
+    way to merge before the final `else`, which requires equal kinds and content.
     """
     change = entry.full_change
     if not change.is_object_update:
@@ -264,7 +265,6 @@ def _make_group(
 
 
 def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
-    """Return the object titles that occur with more than one API version."""
     api_versions: dict[str, set[str]] = {}
     for entry in entries:
         api_versions.setdefault(entry.full_change.title, set()).add(entry.full_change.api_version)

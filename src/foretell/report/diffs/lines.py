@@ -1,7 +1,7 @@
-"""Format the lines of a diff for display, and shorten long lines to the part that changed.
+"""Prepare a diff for display: limit its size, and highlight the characters that changed.
 
-A dashboard or a policy may be one line of thousands of characters, in which a small change would be
-hard to find.
+`limit_line_count` drops whole lines. `limit_line_width` cuts a long line, such as a dashboard's
+JSON, to the part that changed. `format_diff_lines` applies both limits and adds the highlights.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,30 +19,26 @@ _PREFIX_CHARS = 50
 """How much of its beginning a shortened line keeps."""
 _CONTEXT_CHARS = 40
 """How much a shortened line keeps on each side of the change."""
-_UNPAIRED = range(0)
-"""The changed range of a line that has no counterpart to compare with."""
 
 
 @dataclass(frozen=True, slots=True)
 class DiffLine:
     """One line of a diff, including its leading sign, such as `+` or `-`.
 
-    If a `+` line replaces a `-` line, `changed` is the range of characters in which they differ.
+    If a `+` line replaces a `-` line, `changed` has the offsets in `text` at which they differ.
+    It's empty if the other line only has extra characters, and None if there is no other line.
     """
 
     text: str
-    changed: range = _UNPAIRED
+    changed: range | None = None
 
 
 def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLine], int]:
-    """Return at most `limit` lines of a diff without its header, and the number of omitted lines.
-
-    The first character of each line is its sign, such as `+` or `-`. Long lines are shortened.
-    """
+    """Return at most `limit` lines of a diff without its header, and count the omitted lines."""
     lines = _split_lines_after_header(diff)
-    visible_lines = lines if limit is None else truncate_diff_lines(lines, limit)
+    visible_lines = lines if limit is None else limit_line_count(lines, limit)
     omitted_count = len(lines) - len(visible_lines)
-    return [_shorten_line(line) for line in _highlight_changes(visible_lines)], omitted_count
+    return [_cut_around_change(line) for line in _highlight_changes(visible_lines)], omitted_count
 
 
 def format_full_diff_lines(diff: str) -> list[DiffLine]:
@@ -50,15 +46,15 @@ def format_full_diff_lines(diff: str) -> list[DiffLine]:
     return list(_highlight_changes(_split_lines_after_header(diff)))
 
 
-def shorten_lines(diff: str) -> str:
+def limit_line_width(diff: str) -> str:
     """Shorten long lines to their changed part, and keep the header and all other lines."""
     lines = diff.split("\n")
     if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
         return diff
-    return "\n".join(_shorten_line(line).text for line in _highlight_changes(lines))
+    return "\n".join(_cut_around_change(line).text for line in _highlight_changes(lines))
 
 
-def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
+def limit_line_count(lines: list[str], limit: int) -> list[str]:
     """Return at most `limit` lines of a diff: the first hunks that fit completely.
 
     If even the first hunk is too long, it's cut.
@@ -69,13 +65,13 @@ def truncate_diff_lines(lines: list[str], limit: int) -> list[str]:
     hunk_starts = [index for index, line in enumerate(lines[: limit + 1]) if line.startswith("@@ ")]
     if len(hunk_starts) > 1:
         return lines[: hunk_starts[-1]]
-    return _truncate_hunk(lines, limit)
+    return _limit_hunk_lines(lines, limit)
 
 
-def _truncate_hunk(lines: list[str], limit: int) -> list[str]:
+def _limit_hunk_lines(lines: list[str], limit: int) -> list[str]:
     """Cut a hunk to at most `limit` lines, without making a replacement look like a deletion.
 
-    >>> _truncate_hunk(["-a: 1", "-b: 1", "+a: 2", "+b: 2"], limit=2)
+    >>> _limit_hunk_lines(["-a: 1", "-b: 1", "+a: 2", "+b: 2"], limit=2)
     ['-a: 1', '+a: 2']
     """
     # Find the run of changed lines in which the cut falls.
@@ -98,12 +94,10 @@ def _truncate_hunk(lines: list[str], limit: int) -> list[str]:
 
 
 def _split_lines_after_header(diff: str) -> list[str]:
-    """Return the lines after a diff's header, each with its sign in the first column."""
     return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
 
 def _highlight_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
-    """Yield each line of a diff with the range of characters that changed in it."""
     position = 0
     while position < len(lines):
         removed = _take_lines_with_sign(lines, position, "-")
@@ -116,7 +110,6 @@ def _highlight_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
 
 
 def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
-    """Return the consecutive lines from `start` that begin with `sign`."""
     end = start
     while end < len(lines) and lines[end].startswith(sign):
         end += 1
@@ -125,45 +118,45 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
 
 def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> list[DiffLine]:
     """Return the removed lines, then the added ones, each with its changed characters marked."""
-    old_ranges = [_UNPAIRED] * len(removed)
-    new_ranges = [_UNPAIRED] * len(added)
+    old_lines = [DiffLine(text) for text in removed]
+    new_lines = [DiffLine(text) for text in added]
     if removed and added:
-        old_texts = [line[1:] for line in removed]
-        new_texts = [line[1:] for line in added]
+        old_texts = [text[1:] for text in removed]
+        new_texts = [text[1:] for text in added]
         for old_index, new_index in pair_changed_lines(old_texts, new_texts):
             if old_index is None or new_index is None:
                 continue
-            # A space replaces the sign, so that the offsets match the original lines.
-            old_ranges[old_index], new_ranges[new_index] = find_changed_ranges(
+            # A space replaces the sign, so that the offsets match `DiffLine.text`.
+            old_range, new_range = find_changed_ranges(
                 f" {old_texts[old_index]}", f" {new_texts[new_index]}"
             )
+            old_lines[old_index] = DiffLine(removed[old_index], old_range)
+            new_lines[new_index] = DiffLine(added[new_index], new_range)
+    return old_lines + new_lines
 
-    return [*map(DiffLine, removed, old_ranges), *map(DiffLine, added, new_ranges)]
 
-
-def _shorten_line(line: DiffLine) -> DiffLine:
+def _cut_around_change(line: DiffLine) -> DiffLine:
     """Shorten a long line to its beginning and the text around the change.
 
     original     +{"title": "API", ........ "interval": 30, "unit": "s" ........}
-                                            ^ start     ^^ changed     ^ stop
     shortened    +{"title": "API", … "interval": 30, "unit": "s" …
     """
     text = line.text
     changed = line.changed
     if len(text) <= MAX_LINE_LENGTH:
         return line
+    if changed is None:
+        return DiffLine(f"{text[:MAX_LINE_LENGTH]} …")
 
-    start = max(changed.start - _CONTEXT_CHARS, 0)
-    prefix = f"{text[:_PREFIX_CHARS]} … " if start > _PREFIX_CHARS else text[:start]
-    stop = start + MAX_LINE_LENGTH - len(prefix)
-    if changed is not _UNPAIRED:  # not `!=`: all empty ranges are equal
-        stop = min(stop, changed.stop + _CONTEXT_CHARS)
-    suffix = " …" if stop < len(text) else ""
+    leading = text[: changed.start]
+    if len(leading) > _PREFIX_CHARS + _CONTEXT_CHARS:
+        leading = f"{leading[:_PREFIX_CHARS]} … {leading[-_CONTEXT_CHARS:]}"
 
-    # All offsets so far refer to the original line. The highlight refers to the shortened one.
-    removed_length = start - len(prefix)
-    highlight = range(changed.start - removed_length, min(changed.stop, stop) - removed_length)
-    return DiffLine(prefix + text[start:stop] + suffix, highlight)
+    rest = text[changed.start :]
+    kept = rest[: min(len(changed) + _CONTEXT_CHARS, MAX_LINE_LENGTH - len(leading))]
+    ellipsis = " …" if len(kept) < len(rest) else ""
+    highlight = range(len(leading), len(leading) + min(len(changed), len(kept)))
+    return DiffLine(leading + kept + ellipsis, highlight)
 
 
 def pair_changed_lines(

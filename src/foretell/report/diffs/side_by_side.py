@@ -11,6 +11,7 @@ same key. Long lines are wrapped, not cut.
 import unicodedata
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from itertools import zip_longest
 
 from foretell.report.diffs.lines import find_changed_ranges, pair_changed_lines
@@ -33,21 +34,25 @@ class PaddedLine:
     changed: range = range(0)
 
 
+class GutterMark(StrEnum):
+    """The character between the two sides, as in sdiff."""
+
+    EQUAL = " "
+    CHANGED = "|"
+    REMOVED = "<"
+    ADDED = ">"
+
+
 @dataclass(frozen=True, slots=True)
 class LinePair:
-    """One row of the output, with a `mark` between its two sides.
-
-    As in sdiff, the mark is a space for equal lines, `|` for changed, `<` for removed and `>` for
-    added lines.
-    """
+    """One row of the output."""
 
     left: PaddedLine
-    mark: str
+    mark: GutterMark
     right: PaddedLine
 
     @property
     def text(self) -> str:
-        """The row without colors."""
         return f"{self.left.text} {self.mark} {self.right.text}".rstrip()
 
 
@@ -59,7 +64,7 @@ class Layout:
         width: The terminal columns for both sides together.
         context: The number of unchanged lines around each change.
         numbered: Whether to show line numbers.
-        escape: Replaces the control characters in a line with visible text.
+        escape: Replaces the control characters in a line with visible text. The default keeps them.
     """
 
     width: int = 160
@@ -138,8 +143,6 @@ def _pair_lines(block: Block, old: Sequence[str], new: Sequence[str]) -> Iterato
 
 
 class _RowBuilder:
-    """Lays lines out in two columns of the same width."""
-
     def __init__(self, layout: Layout, line_count: int) -> None:
         self._digits = len(str(line_count)) if layout.numbered else 0
         self._prefix_width = self._digits + 1 if self._digits else 0
@@ -148,10 +151,9 @@ class _RowBuilder:
         self._escape = layout.escape
 
     def make_omission_row(self, count: int) -> LinePair:
-        """Return the row that counts the omitted unchanged lines."""
         text = f"⋯ {pluralize(count, 'unchanged line')}"
         cell = PaddedLine(self._pad("", next(_wrap_text(text, self._width))))
-        return LinePair(cell, " ", cell)
+        return LinePair(cell, GutterMark.EQUAL, cell)
 
     def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[LinePair]:
         """Yield the row for a left and a right line, or several rows if either line wraps."""
@@ -161,12 +163,12 @@ class _RowBuilder:
 
         left_range = right_range = range(0)
         if equal:
-            mark = " "
+            mark = GutterMark.EQUAL
         elif left and right:
-            mark = "|"
+            mark = GutterMark.CHANGED
             left_range, right_range = find_changed_ranges(left_text, right_text)
         else:
-            mark = "<" if left else ">"
+            mark = GutterMark.REMOVED if left else GutterMark.ADDED
 
         left_cells = self._make_cells(left, left_text, left_range)
         right_cells = self._make_cells(right, right_text, right_range)
@@ -191,7 +193,6 @@ class _RowBuilder:
             offset += len(piece)
 
     def _pad(self, number: str, text: str) -> str:
-        """Return the line number and `text`, padded to the column's width."""
         prefix = f"{number:>{self._digits}} " if self._digits else ""
         return prefix + text + " " * (self._width - measure_display_width(text))
 

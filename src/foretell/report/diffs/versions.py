@@ -3,7 +3,7 @@
 Updating a chart changes the version labels of every object, which buries the real changes. One note
 replaces those hunks: "39 other lines only swap 2.30.4 for 2.31.0."
 
-Only the fields that `NewVersions.explain` allows are removed. Elsewhere, as in a volume's
+`NewVersions.explain` has the allow list of fields that may be hidden. Elsewhere, as in a volume's
 `subPath`, the same number could select different data (ADR 50).
 """
 
@@ -20,7 +20,7 @@ from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk
 
 _VERSION = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9}){2}(?!\.?\d)|\b[0-9a-f]{7,40}\b)")
-"""Matches `1.2.3` or a commit hash, but not `2` or `1.5`, which could be quantities."""
+"""Matches `1.2.3` or a short or full commit hash, but not an IP address or the quantity `1.5`."""
 
 
 class VersionBump(NamedTuple):
@@ -47,15 +47,17 @@ class CollapsedChange(NamedTuple):
     changes_only_versions: bool
     removed_hunks: str = ""
 
+    @classmethod
+    def in_full(cls, change: ResourceChange) -> "CollapsedChange":
+        """Return the change with nothing removed or counted."""
+        return cls(change, Counter(), Counter(), changes_only_versions=False)
 
-def collapse_version_bumps(change: ResourceChange, versions: NewVersions | None) -> CollapsedChange:
-    """Remove and count the hunks that only repeat one of `versions`. With None, remove nothing.
 
-    Hunks that change an image always remain.
-    """
-    hunks = list_hunks(change) if versions else []
-    if versions is None or not hunks:
-        return CollapsedChange(change, Counter(), Counter(), changes_only_versions=False)
+def collapse_version_bumps(change: ResourceChange, versions: NewVersions) -> CollapsedChange:
+    """Remove and count the hunks that only repeat one of `versions`. Image changes remain."""
+    hunks = list_hunks(change)
+    if not hunks:
+        return CollapsedChange.in_full(change)
 
     bumps_by_hunk = [_count_bumped_lines(change, hunk, versions) for hunk in hunks]
     shown_indexes = [

@@ -1,7 +1,8 @@
 """Convert a plan's JSON back to a report. This is the inverse of `encoding.py`.
 
 The command line uses it to format a server's plan with the same code as a local one. The `read_*`
-functions take parsed JSON, and raise InvalidRequest if it doesn't match `schema.py`.
+functions take parsed JSON, and raise InvalidRequest if it doesn't match `schema.py`. An absent
+value is null or `msgspec.UNSET` in a document, which `or ""` and `is True` map to the model's form.
 """
 
 from collections.abc import Mapping

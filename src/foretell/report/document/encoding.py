@@ -3,7 +3,8 @@
 The `make_*` functions build documents, and the `encode*` functions return bytes. The model uses ""
 for an absent value: `value or None` writes it as null, and `value or msgspec.UNSET` omits the key.
 
-A *rollup* is a target, or one agent's run for it, with the status computed from its results.
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. A *rollup* is a target, or
+one tool's run for it, with the status computed from its results.
 """
 
 from dataclasses import replace
@@ -169,7 +170,6 @@ def _make_plan_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> P
 
 
 def _add_commit_fields(document: PlanDocument, commit: CommitReport, headline: str) -> PlanDocument:
-    """Add the fields that describe the whole commit, such as its changed files and its risk."""
     # `planning/fallback/` can remove a target after it was recorded as a file's reader. Omit
     # such ids, and the files that only removed targets read.
     target_ids = {target.id for target in document.targets}
@@ -251,7 +251,6 @@ def _make_github_document(ref: CommitRef | None) -> GithubDocument | None:
 
 
 def _make_push_document(push: PushChanges | None) -> PushChangesDocument | None:
-    """Return the document that lists how the plan differs from that of the previous push."""
     if push is None:
         return None
     return PushChangesDocument(
@@ -293,7 +292,6 @@ def make_target_document(rollup: TargetRollup, mode: DiffMode = DiffMode.FULL) -
 
 
 def _make_diff_document(rollup: TargetRollup, mode: DiffMode) -> DiffDocument | None:
-    """Return the diffs of a target, or None if there is nothing to show."""
     if mode is DiffMode.NONE or (rollup.diff is None and not rollup.resources):
         return None
     return DiffDocument(
@@ -380,26 +378,23 @@ def make_full_result_document(
         kind=result.kind,
         status=status,
         has_changes=result.has_changes,
-        # The hash would approve an apply, which a rule may have blocked.
+        # Withhold a hash that `foretell apply` accepts, because a rule may block this target.
         content_hash="" if result.approval else result.content_hash,
         current=result.current,
         proposed=result.proposed,
         diff=result.diff,
-        resources=tuple(
-            ChangeContentDocument(
-                before=change.before, after=change.after, **_get_change_fields(change)
-            )
-            for change in result.resources
-        ),
+        resources=tuple(map(_make_content_document, result.resources)),
     )
 
 
 def make_change_document(change: ResourceChange, *, full: bool = False) -> ChangeDocument:
     """Return one object's change. With `full`, it includes `before` and `after`."""
+    return _make_content_document(change) if full else ChangeDocument(**_get_change_fields(change))
+
+
+def _make_content_document(change: ResourceChange) -> ChangeContentDocument:
     fields = _get_change_fields(change)
-    if full:
-        return ChangeContentDocument(before=change.before, after=change.after, **fields)
-    return ChangeDocument(**fields)
+    return ChangeContentDocument(before=change.before, after=change.after, **fields)
 
 
 def _get_change_fields(change: ResourceChange) -> dict[str, Any]:

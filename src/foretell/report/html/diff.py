@@ -28,6 +28,7 @@ If you change this number, also change the height of `.full` under `.diff` in pa
 _HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
 """Matches `@@ -8,3 +8,4 @@ spec.ports`: the optional first line numbers, and the YAML path."""
 _EMPTY_CELL = '<div class="gap"></div>'
+# The opening tags lack their `>`, because `_render_line` adds attributes.
 _HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}
 
 
@@ -89,7 +90,6 @@ def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
 
 
 def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
-    """Yield the HTML rows of a split diff, with removed lines next to their replacements."""
     for is_changed, group in groupby(lines, key=lambda line: line.sign in ("-", "+")):
         rows = list(group)
         if not is_changed:

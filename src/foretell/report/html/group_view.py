@@ -1,9 +1,8 @@
 """Build the view model of the dialog that shows diffs on a plan's page.
 
-A *change group* is a set of targets (clusters or Terraform stacks) that get the same changes. Its
-dialog shows the diffs of one of those targets. A target can have results of several *kinds*, such
-as `manifest` and Helm `values`, and the dialog shows one at a time. In this module, "kind" never
-means a Kubernetes kind.
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. Targets with the same
+changes form a *change group*, whose dialog shows the diffs of one of them. It shows one *kind* of
+result at a time, such as `manifest` or Helm `values`. Here, "kind" never means a Kubernetes kind.
 
 The templates `plan/group.html` and, in `server/web/`, `plan/dialog.html` read these attributes.
 """
@@ -23,6 +22,7 @@ from foretell.report.changes.sentences import format_predicate, list_facts, name
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.hunks import list_hunks, sort_hunks
 from foretell.report.diffs.versions import (
+    CollapsedChange,
     VersionBump,
     collapse_version_bumps,
     describe_version_bumps,
@@ -129,8 +129,10 @@ class ObjectView:
         if not list_hunks(self.change) or not self.change.is_object_update:
             return Hunks(self.change.diff, collapsed={}, bumps_if_version_only=[])
 
-        is_dangerous = rank_by_risk(self.change) <= DENIAL_RANK  # lower ranks are riskier
-        shortened = collapse_version_bumps(self.change, None if is_dangerous else self.versions)
+        if rank_by_risk(self.change) <= DENIAL_RANK:  # at least as dangerous as a policy denial
+            shortened = CollapsedChange.in_full(self.change)
+        else:
+            shortened = collapse_version_bumps(self.change, self.versions)
         visible_diff, _ = sort_hunks(shortened.change)
 
         collapsed = {}
@@ -189,7 +191,6 @@ def _limit_preloading(views: Sequence[ObjectView]) -> None:
 
 
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
-    """Return the line counts of a target's results of one kind, and whether they have changes."""
     results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
     has_changes = aggregate_has_changes(result.has_changes for result in results)
     diffs = [result.diff or "" for result in results if result.is_only_information]

@@ -1,6 +1,6 @@
 """The rows of the three tables on a plan's page.
 
-- `TargetRow`: one *target*, such as a cluster or a Terraform stack.
+- `TargetRow`: a *target*, which is one deployment on one resource, such as `web` on `prod-eu`.
 - `GroupRow`: one *change group*, the targets that have the same changes and status.
 - `ObjectRow`: one Kubernetes object or Terraform resource, across all targets.
 
@@ -60,7 +60,7 @@ class GroupRow:
 
     @cached_property
     def statuses(self) -> list[DisplayStatus]:
-        """All statuses that apply, such as blocked or changed, the worst first."""
+        """All statuses that apply, such as blocked or changed, in `DisplayStatus` order."""
         if self._is_undeployed:
             return [DisplayStatus.UNDEPLOYED]
 
@@ -83,7 +83,7 @@ class GroupRow:
 
     @property
     def icon(self) -> DisplayStatus:
-        """The CSS class of the icon."""
+        """The worst status, which is also the CSS class of the icon."""
         return self.statuses[0]
 
     @cached_property
@@ -148,7 +148,6 @@ class TargetRow:
 
     @cached_property
     def _searchable_names(self) -> str:
-        """The names of the target, and of the policies and rules that ran on it, in lowercase."""
         rules = (f"{verdict.policy} {verdict.rule}" for verdict in self.rollup.verdicts)
         return " ".join([self.name, self.rollup.target.ref, *rules]).casefold()
 
@@ -160,8 +159,8 @@ class TargetRow:
         """
         names = self._searchable_names
         return (
-            query.show in ("", *self.filters)
-            and query.environment in ("", escape_invisible(self.environment))
+            (not query.show or query.show in self.filters)
+            and (not query.environment or query.environment == escape_invisible(self.environment))
             and all(word in names or word in search_text for word in query.q.casefold().split())
         )
 

@@ -2,7 +2,7 @@
 
 The page has three views of the same results:
 
-- Targets: a row for each cluster or Terraform stack. A `TargetRollup` holds its results.
+- Targets: a row for each *target*, one deployment on one resource, such as `web` on `prod-eu`.
 - Groups: a row for each *change group*, the targets that have the same changes and status.
 - Objects: a row for each changed object, across all targets.
 
@@ -176,7 +176,7 @@ class PlanView(TargetsView):
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
         """Return a CEL selector for exactly these targets, or None if it would be too long."""
         ids = {row.id for row in rows}
-        # If the plan covers only some resources, naming a whole environment would select too many.
+        # If the plan covers only some clusters, naming a whole environment would select too many.
         has_selector = bool(self.report.resource_selector)
         return build_selector(
             self.report.targets, lambda rollup: rollup.target.id in ids, list_resources=has_selector

@@ -32,6 +32,7 @@ MESSAGE_LIMIT = 8_000
 """The maximum length of an annotation's message. GitHub accepts 64 KB."""
 PATH_LIMIT = 1_000
 """The maximum length of an annotation's path. A file with a longer one gets no annotation."""
+_MAX_INT32 = 2**31 - 1
 
 
 class Level(StrEnum):
@@ -82,8 +83,6 @@ def make_annotations(
 
 
 class _FindingLocator:
-    """Maps findings to lines in a commit's changed files."""
-
     def __init__(self, files: Sequence[ChangedFile]) -> None:
         self._causes_by_message = find_causes(files)
         self._line_by_field = {
@@ -107,7 +106,7 @@ class _FindingLocator:
 
 
 def _annotate_findings(rollup: TargetRollup, locator: _FindingLocator) -> Iterator[Annotation]:
-    # A `FAILS` finding that doesn't block the merge, as after an override, is only a warning.
+    # A finding is a failure only while it blocks the merge. After an override, it's a warning.
     blocking_checks = {
         verdict.rule for verdict in rollup.verdicts if verdict.is_finding and verdict.blocks
     }
@@ -169,5 +168,5 @@ def _parse_repository_path(value: Any) -> str | None:
 
 
 def _parse_line_number(value: Any, default: int) -> int:
-    is_valid = isinstance(value, int) and not isinstance(value, bool) and 0 < value < 2**31
+    is_valid = isinstance(value, int) and not isinstance(value, bool) and 0 < value <= _MAX_INT32
     return value if is_valid else default

@@ -2,8 +2,8 @@
 
 A check covers one of three scopes:
 
-- A *target*: one cluster or Terraform stack.
-- A *plan*: all targets of one deployment.
+- A *target*: one deployment on one resource, such as `web` on `prod-eu`.
+- A *plan*: all targets of one *deployment*, an application or Terraform module that Foretell plans.
 - A *commit*: the plans of all deployments in a repository.
 
 This module writes the title, summary and conclusion. `check_text.py` formats the diffs of a target
@@ -131,7 +131,7 @@ def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckCo
 
 
 def _abbreviate_hashes(check: CheckContent) -> CheckContent:
-    """Shorten plan hashes. One in a diff or message could pass for the hash to approve."""
+    """Shorten plan hashes, so that nobody copies a forged one from a diff to `foretell apply`."""
     cut = abbreviate_plan_hashes
     return replace(
         check,
@@ -155,7 +155,6 @@ def _choose_details_url(report: CommitReport) -> str:
 
 
 def _format_plan_title(report: PlanReport, conclusion: Conclusion | None) -> str:
-    """Return the plan's counts, "No changes", or its status if it has no counts yet."""
     summary = report.summary
     if summary is None:
         return report.status.capitalize()

@@ -1,7 +1,7 @@
 """Format the `text` of a GitHub check: the diffs below its summary.
 
-A *target*, such as a cluster, is planned by one or more *agents*, such as Argo CD or Terraform.
-Each agent returns one result per *kind* of output. The text has the same three levels:
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. Each of its *agents*, such
+as Argo CD or Terraform, returns one result per *kind* of output. The text has these three levels:
 
     ### prod / eu, prod / us       targets with identical results
     #### web (argo-cd)             a section for each agent
@@ -66,7 +66,6 @@ def _split_by_agent_outcome(group: ChangeGroup) -> list[list[TargetRollup]]:
 
 
 def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
-    """Return the sections that fit, and a count of the omitted ones."""
     longest_note = f"*{len(sections):,} sections left out to fit.*"
     budget = limit - len(longest_note) - PARAGRAPH_BREAK_LENGTH
     paragraphs = list(
@@ -114,7 +113,6 @@ class _AgentSection:
         return ""  # without the heading, the note would seem to belong to the previous agent
 
     def _format_heading(self) -> str:
-        """Return the headings of the targets and the agent, followed by the agent's message."""
         paragraphs = []
         if self.heading_targets:
             paragraphs.append(f"### {join_target_names(format_target_names(self.heading_targets))}")
@@ -132,7 +130,6 @@ class _AgentSection:
 
 
 def _measure_result(result: ResultState) -> int:
-    """Return the number of characters that a result needs as Markdown."""
     body = result.diff or _explain_missing_diff(result)
     return measure_paragraphs(_format_result_heading(result), body) + len("\n") + _FENCE_LENGTH
 
@@ -184,7 +181,7 @@ def _format_diff(result: ResultState, budget: int) -> str:
     excerpts = select_hunks(ranked_diffs, budget - 2 * _OMISSION_NOTE_LENGTH)
     shown_diffs = [
         excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
-        for excerpt, note in zip(excerpts, notes, strict=False)
+        for excerpt, note in zip(excerpts, notes, strict=False)  # there may be fewer excerpts
         if excerpt.text
     ]
     if not shown_diffs:  # no hunk fits, but its first lines may

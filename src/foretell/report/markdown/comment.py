@@ -1,8 +1,8 @@
 """Format the pull request comment for one deployment's plan that was requested through the API.
 
-This module writes the paragraphs about the plan as a whole. `body.py` adds the table and the diffs
-of its *targets*, the clusters or Terraform stacks that were planned, and fits them into GitHub's
-size limit. See tests/golden/rfc/comment.md for an example.
+A *deployment* is an application or Terraform module that Foretell plans, and a *target* is one
+deployment on one resource, such as `web` on `prod-eu`. This module writes about the whole plan, and
+`body.py` adds the targets' table and diffs. See tests/golden/rfc/comment.md for an example.
 
 CI pipelines and the webhook report on a whole commit instead, with `commit.py`.
 """
@@ -72,7 +72,6 @@ def format_comment(
 
 
 def _format_above_table(report: PlanReport) -> Iterator[str]:
-    """Yield the paragraphs above the table: title, version, link, selectors and any failure."""
     yield _TITLE
     name = escape_inline(report.deployment_name)
     title = f"**Deployment:** {name} **Version:** {escape_inline(report.tag)}"
@@ -96,7 +95,6 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
 
 
 def _format_below_table(report: PlanReport) -> Iterator[str]:
-    """Yield the paragraphs below the table: the summary, and changes since the last push."""
     if report.summary is not None:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected
@@ -114,7 +112,6 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
 
 
 def _describe_push(push: PushChanges) -> str:
-    """List the targets whose results differ from the plan of the previous push."""
     names_by_label = {"new": push.new, "gone": push.gone, "altered": push.altered}
     counts = [
         f"{len(target_names)} {label} ({join_target_names(target_names, MAX_PUSH_TARGETS)})"
@@ -128,7 +125,7 @@ def _describe_push(push: PushChanges) -> str:
 
 
 def _format_show_command(report: PlanReport) -> str:
-    """Return the command that shows the full plan, if a server stores it."""
+    """Return the command that shows the full plan, or "" if the plan isn't tied to a commit."""
     if report.github is None:
         return ""
     options = f"--workspace {report.workspace} --deployment {report.deployment_slug}"

@@ -87,8 +87,8 @@ def format_commit_comment(
 def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:
     """Return the paragraphs between the headline and the collapsed diffs.
 
-    Alerts may use most of the budget. Each later paragraph is omitted if it doesn't fit, except for
-    `open_diffs`, because the report has no other copy of them.
+    The budgets below are caps, and add up to more than `budget`. Earlier paragraphs win: a later
+    one is omitted if it doesn't fit, except for `open_diffs`, of which there is no other copy.
     """
     alerts_budget = budget * 5 // 6
     changes_budget = budget // 6
@@ -141,7 +141,6 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
 
 
 def _format_deleted_objects(layout: ReportLayout, budget: int) -> str:
-    """Return a collapsed list of the objects that are deleted along with their application."""
     deleted = layout.list_deleted_with_application()
     # Deletions that lose data have a red alert instead, so this list has the "other" objects.
     has_red_alert = any(alert.severity is Severity.FAILS for alert in layout.alerts)

@@ -20,7 +20,7 @@ _MARKUP = re.compile(
     )""",
     re.VERBOSE,
 )
-# An emoji's name and closing colon. Most numbers aren't names, so `main.tf:12:` stays intact.
+# An emoji's name and closing colon. Only four names are numbers, so `main.tf:12:` stays intact.
 _EMOJI = r"(?:(?=[\w+-]*?[a-z])[\w+-]++|[+-]1|100|1234):"
 # Syntax that is converted despite a backslash. A zero-width space after the match disables it.
 _AUTOLINK = re.compile(

@@ -17,7 +17,7 @@ from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from foretell.model.impact import MINOR_RANK
-from foretell.report.diffs.lines import shorten_lines, truncate_diff_lines
+from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.markdown.budget import compute_fair_share
 from foretell.text.diff.hunks import has_hunks, split_hunks
 
@@ -112,7 +112,7 @@ def _join_hunks(header: str, hunks: Sequence[Excerpt]) -> Excerpt:
 def _split_diff(diff: str) -> tuple[str, list[str]]:
     """Return the header and the hunks. Text that isn't a unified diff counts as one hunk."""
     if len(diff) > _MAX_VERBATIM_DIFF_LENGTH:
-        diff = shorten_lines(diff)
+        diff = limit_line_width(diff)
     diff = diff.removesuffix("\n") + "\n"
     is_unified = diff.startswith("--- ") and has_hunks(diff)
     return split_hunks(diff) if is_unified else ("", [diff])
@@ -141,13 +141,13 @@ def _cut_hunk(hunk: _Hunk, limit: int) -> Excerpt | None:
     lines = hunk.text.removesuffix("\n").split("\n")
     line_count = hunk.text[: max(limit - len(_ELLIPSIS), 0)].count("\n")
     while True:
-        visible_lines = truncate_diff_lines(lines, line_count)
+        visible_lines = limit_line_count(lines, line_count)
         if len(visible_lines) < 2:  # nothing fits below the `@@` line
             return None
         text = "\n".join([*visible_lines, _ELLIPSIS])
         if len(text) <= limit:
             return Excerpt(text, omitted_lines=len(lines) - len(visible_lines))
-        # `truncate_diff_lines` has swapped `-` lines for longer `+` lines.
+        # The cut can keep longer `+` lines in place of `-` lines. Retry with fewer lines.
         line_count = line_count * 3 // 4
 
 

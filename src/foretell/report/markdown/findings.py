@@ -79,7 +79,6 @@ def _prioritize(lines: Sequence[FindingLine]) -> list[int]:
 
 
 def _format_bullet(line: FindingLine, files_url: str) -> str:
-    """Return one entry of a box, with its nested list and code block."""
     # The text continues the label, as in " on prod: …" or ": …", but `format_text` strips spaces.
     space = " " if line.text.startswith(" ") else ""
     bullet = f"> - **{line.label}**{space}{format_text(line.text)}"

@@ -46,6 +46,8 @@ def has_errors(report: CommitReport) -> bool:
 def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
     """Return advice if overrides can't unblock the report, or else "".
 
+    The obstacles are independent. Their order only selects the one that is mentioned.
+
     Args:
         retry: How to plan the commit again, such as "run the job again".
     """
@@ -93,7 +95,6 @@ def list_server_steps(report: CommitReport) -> list[str]:
 
 
 def _format_override_command(plan: PlanReport, verdict: Verdict) -> str:
-    """Return the shell command, below a comment that states who must run it."""
     words = ["foretell", "policy", "override", plan.id, "-w", plan.workspace]
     words += ["-d", plan.deployment_id, "--policy", verdict.policy, "--rule", verdict.rule]
     requirement = verdict.override_requirement

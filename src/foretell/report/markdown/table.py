@@ -1,8 +1,8 @@
 """Format Markdown tables and lists, with as many rows as fit in a `budget` of characters.
 
 The columns are defined in `sections/`, which the terminal and HTML use too. A row is a
-changed object, a *target* (a cluster or Terraform stack), or a *change group* (the targets that
-get identical changes).
+changed object, a *target* (one deployment on one resource, such as `web` on `prod-eu`), or a
+*change group* (the targets that get identical changes).
 """
 
 from collections import Counter
@@ -113,7 +113,6 @@ def format_rows(columns: Sequence[Column[R]], rows: Sequence[R], budget: int) ->
 def _format_table(
     columns: Sequence[Column[R]], rows: Iterable[R], total: int, budget: int, intro: str = ""
 ) -> str:
-    """Format the rows that fit in `budget` characters, and a last row that counts the rest."""
 
     def format_omission(count: int) -> str:
         empty_cells = "| " * (len(columns) - 1)
@@ -125,7 +124,6 @@ def _format_table(
 
 
 def _format_header(columns: Sequence[Column[R]]) -> str:
-    """Return the header row of a table, and the line of dashes below it."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
 
@@ -166,9 +164,7 @@ def format_highlights(
         lists_replaced: Also list replaced objects. In a plan's report, the alerts name them.
     """
     paragraphs = []
-    for title, entries in list_highlights(groups, charts).items():
-        if title == "Replaced" and not lists_replaced:
-            continue
+    for title, entries in list_highlights(groups, charts, lists_replaced=lists_replaced).items():
         bullets = [f"- {_format_part(entry)}" for entry in entries]
         paragraphs.append("\n".join([f"**{title}**\n", *bullets]))
     text = "\n\n".join(paragraphs)

@@ -10,12 +10,9 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from foretell.report.diffs.lines import shorten_lines, truncate_diff_lines
+from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.diffs.signs import move_signs_to_first_column
-from foretell.report.markdown.budget import (
-    MIN_SECTION_LENGTH,
-    measure_paragraphs,
-)
+from foretell.report.markdown.budget import MIN_SECTION_LENGTH, measure_paragraphs
 from foretell.report.markdown.escape import (
     choose_fence,
     escape_html,
@@ -28,7 +25,7 @@ from foretell.text.wording import format_count
 _FENCE_LENGTH = len("```diff\n\n```")
 _MAX_OMISSION_NOTE_LENGTH = len("\n\n*… 1,000,000,000 more lines*")
 _MIN_BUDGET_FOR_BARE_NOTE = MIN_SECTION_LENGTH // 2
-"""With less space, a diff of which no line fits is dropped, and not replaced by a line count."""
+"""If no line of a diff fits, its line count is still shown, given at least this budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +36,7 @@ class CollapsibleDiff:
         title: Plain text for the `<summary>`.
         note: Markdown to show above the diff. The caller must escape it.
         ranks: A number per hunk, lower for more dangerous changes. The highest are omitted first.
+            The last number applies to all further hunks, so by default they all rank equally.
     """
 
     title: str
@@ -140,7 +138,7 @@ def format_truncated_diff(diff: str, budget: int) -> str:
     """
     if len(diff) <= budget and len(block := format_diff_block(diff)) <= budget:
         return block
-    diff = shorten_lines(diff)
+    diff = limit_line_width(diff)
     if len(diff) <= budget and len(block := format_diff_block(diff)) <= budget:
         return block
     return _format_first_lines(diff, budget)
@@ -155,7 +153,7 @@ def _format_first_lines(diff: str, budget: int) -> str:
     diff_budget = max(budget - _MAX_OMISSION_NOTE_LENGTH - _FENCE_LENGTH, 0)
     line_count = diff[:diff_budget].count("\n")
     while True:
-        visible_lines = truncate_diff_lines(lines, line_count)
+        visible_lines = limit_line_count(lines, line_count)
         omitted = len(lines) - len(visible_lines)
         note = _describe_omitted_lines(omitted)
         if not visible_lines:

@@ -5,9 +5,10 @@
     Deletes on prod: ConfigMap `web`                                     deletions.py
     Unknown on dev: the registry doesn't answer. Check the URL ...       this module
 
-This module writes the lines about planning itself: the errors and notes of the *agents* (the tools
-that plan a target, such as Helm), and the *diagnostics* (things that a plan couldn't determine, or
-had to assume). Targets with the same message share a line.
+This module writes the lines about planning itself: the errors and notes of the *agents* (tools such
+as Helm), and the *diagnostics* (things that a plan couldn't determine, or had to assume). A
+*target* is one deployment on one resource, such as `web` on `prod-eu`. Targets with the same
+message share a line.
 """
 
 from collections import defaultdict
@@ -26,13 +27,12 @@ from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import explain_diagnostic, list_open_diagnostics
-from foretell.report.sections.findings import (
-    NOT_CHECKED,
-    FindingLine,
-    list_finding_lines,
-    sort_lines,
-)
+from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
 from foretell.report.sections.verdicts import list_verdict_lines
+
+# An alert's severity sets its color and position. It doesn't block the pull request.
+_RED = Severity.FAILS  # planning ended in an error
+_YELLOW = Severity.BREAKS  # the plan may be incomplete or wrong
 
 
 def list_alerts(
@@ -41,7 +41,7 @@ def list_alerts(
     files: Sequence[ChangedFile] = (),
     removed_applications: Container[str] = (),
 ) -> list[FindingLine]:
-    """Return the alerts of the targets, the most urgent first.
+    """Return red alerts, yellow ones, and then notes. Within each, the order below is kept.
 
     Args:
         files: The changed files, to link each finding to the line that caused it.
@@ -54,8 +54,8 @@ def list_alerts(
     lines += _list_diagnostic_lines(targets, destinations)
     lines += _list_note_lines(targets, destinations)
 
-    # The change doesn't cause "Not checked" findings, so `preexisting.py` reports them.
-    return sort_lines(line for line in lines if line.label != NOT_CHECKED)
+    # Limitations that the base branch has too are listed under "About this plan" instead.
+    return sort_lines(line for line in lines if not line.is_preexisting)
 
 
 def _list_error_lines(
@@ -70,7 +70,7 @@ def _list_error_lines(
     for (status, message), affected in targets_by_message.items():
         text = f"{destinations.locate_applications(affected)}: {message}"
         if status is Status.ERRORED:
-            yield FindingLine(Severity.FAILS, "Error", text)
+            yield FindingLine(_RED, "Error", text)
         else:
             yield FindingLine(Severity.NOTE, "Not supported", text)
 
@@ -116,10 +116,10 @@ def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
 def _make_diagnostic_line(diagnostic: Diagnostic, where: str) -> FindingLine:
     text = f"{where}: {explain_diagnostic(diagnostic)}"
     if diagnostic.reason is Reason.NEW_ERROR:
-        return FindingLine(Severity.FAILS, "Error", text)
+        return FindingLine(_RED, "Error", text)
     if diagnostic.reason is Reason.REPAIRED:
         return FindingLine(Severity.NOTE, "Repaired", text)
-    return FindingLine(Severity.BREAKS, "Assumed" if diagnostic.is_assumption else "Unknown", text)
+    return FindingLine(_YELLOW, "Assumed" if diagnostic.is_assumption else "Unknown", text)
 
 
 def _list_note_lines(
@@ -141,7 +141,7 @@ def _list_note_lines(
     for (is_unexplained, note), affected in targets_by_note.items():
         text = f"{destinations.locate_applications(affected)}: {reword_titles(note)}"
         if is_unexplained:
-            yield FindingLine(Severity.BREAKS, "Unknown", text)
+            yield FindingLine(_YELLOW, "Unknown", text)
         else:
             yield FindingLine(Severity.NOTE, "Note", text)
 

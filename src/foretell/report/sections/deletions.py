@@ -24,7 +24,6 @@ from foretell.report.changes.target_status import list_unexplained_refusals
 from foretell.report.sections.findings import LOSES_DATA, FindingLine
 from foretell.text.wording import join_with_and
 
-_DELETES = "Deletes"
 _OBJECTS_PER_LINE = 5
 _MAX_SHORT_NAME_LENGTH = 70
 
@@ -97,21 +96,27 @@ def _list_object_alerts(
     refused = list_unexplained_refusals(rollup)
 
     for change, name in zip(changes, name_objects(changes), strict=True):
-        template = _choose_template(rollup, change, is_refused=change in refused)
-        if template is None:
-            continue
-        is_expected = (
-            template.label == _DELETES
-            and destinations.namer.name_change(rollup, change) in removed_applications
+        is_expected = is_destructive(change) and (
+            destinations.namer.name_change(rollup, change) in removed_applications
         )
-        if not is_expected:
+        template = _choose_template(
+            rollup, change, is_refused=change in refused, is_expected=is_expected
+        )
+        if template is not None:
             yield _ObjectAlert(template, display_name=name, full_name=change.name)
 
 
 def _choose_template(
-    rollup: TargetRollup, change: ResourceChange, *, is_refused: bool
+    rollup: TargetRollup, change: ResourceChange, *, is_refused: bool, is_expected: bool
 ) -> FindingLine | None:
-    """Return the alert's template, or None if the change is harmless or a finding reports it."""
+    """Return the alert's template, or None if the change is harmless or a finding reports it.
+
+    The first matching case wins. Cases in which the object survives go above `is_destructive`.
+
+    Args:
+        is_refused: Whether the update changes an immutable field.
+        is_expected: Whether the object's whole application is removed.
+    """
     note = ", ".join(filter(None, (change.reason, *change.notes)))
     if is_refused:
         fields = join_with_and(list(map(format_code, change.immutable_fields)))
@@ -128,10 +133,12 @@ def _choose_template(
         verb = "replaced" if is_replaced else "deleted"
         text = f" is {verb}{_CASCADE_WARNINGS.get(change.kind, '')}"
         return FindingLine(Severity.FAILS, LOSES_DATA, text, note)
+    if is_expected and not is_replaced:
+        return None
 
     # A Job can't be updated, so releases routinely replace it.
     severity = Severity.NOTE if change.kind == "Job" else Severity.BREAKS
-    return FindingLine(severity, "Replaces" if is_replaced else _DELETES, text="", note=note)
+    return FindingLine(severity, "Replaces" if is_replaced else "Deletes", text="", note=note)
 
 
 def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> list[str]:
@@ -141,5 +148,6 @@ def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> list[st
 
     # A line that is too long would be cut, and its last objects would be lost.
     has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
-    size = 1 if template.label == LOSES_DATA or has_long_name else _OBJECTS_PER_LINE
+    is_data_loss = template.severity is Severity.FAILS
+    size = 1 if is_data_loss or has_long_name else _OBJECTS_PER_LINE
     return [join_with_and(names[start : start + size]) for start in range(0, len(names), size)]

@@ -1,7 +1,7 @@
 """Turn findings into report lines, and define `FindingLine`, which all alerts use.
 
-A *finding* is a problem that a built-in check detects in a change. If several targets (clusters,
-applications or stacks) have the same finding, they share a line:
+A *finding* is a problem that a built-in check detects in a change. A *target* is one deployment on
+one resource, such as `web` on `prod-eu`. Targets with the same finding share a line:
 
     Will fail on 12 clusters: Service `web` can't change its `clusterIP` (immutable-field)
 """
@@ -23,7 +23,6 @@ LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE:
 LOSES_DATA = "Loses data"
 MORE_PRIVILEGES = "More privileges"
 NOT_CHECKED = "Not checked"
-RESTARTS = "Restarts"
 
 PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
 _DEFAULT_MAX_LINES = 20
@@ -39,13 +38,14 @@ class FindingLine(NamedTuple):
     Attributes:
         severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
             data. `BREAKS` is yellow, for all other warnings.
-        label: The first words, such as "Will fail". Limits and filters select lines by it.
+        label: The first words, such as "Will fail". Each label has its own limit of lines.
         text: Follows the label directly, so it starts with a separator: " on prod: ..." or ": ...".
         note: Follows the text in parentheses, such as the name of the check.
         block: Code for the reader to paste.
         items: A list to show below the line.
         causes: The path and line number of each edit that caused the finding.
-        is_downtime: Whether the line only notes that a workload is down while it restarts.
+        is_restart_note: Whether the line only notes a restart, or the downtime during one.
+        is_preexisting: Whether it's about a check that the base can't run either, as without a CRD.
     """
 
     severity: Severity
@@ -55,7 +55,8 @@ class FindingLine(NamedTuple):
     block: str = ""
     items: tuple[str, ...] = ()
     causes: tuple[tuple[str, int], ...] = ()
-    is_downtime: bool = False
+    is_restart_note: bool = False
+    is_preexisting: bool = False
 
     @property
     def tone(self) -> str:
@@ -110,7 +111,8 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
         text=f": {reword_titles(finding.statement)}",
         note=", ".join(filter(None, (note, finding.validator))),
         block=finding.snippet,
-        is_downtime=is_downtime(finding),
+        is_restart_note=is_downtime(finding),
+        is_preexisting=is_preexisting_limit(finding),
     )
 
     # Lost data and new privileges must stand out, even if they don't block the change.
@@ -120,8 +122,7 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
         return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
 
     if finding.check == Check.NOT_CHECKED:
-        label = NOT_CHECKED if is_preexisting_limit(finding) else "Not validated"
-        return line._replace(label=label)
+        return line._replace(label=NOT_CHECKED if line.is_preexisting else "Not validated")
     return line
 
 
@@ -142,7 +143,7 @@ def _make_restart_line(
     targets = [rollup for affected in targets_by_workload.values() for rollup in affected]
     names = sorted(targets_by_workload, key=lambda name: not name.startswith("StatefulSet"))
     text = f"{destinations.locate(targets)}: {join_objects(names)}"
-    return FindingLine(Severity.NOTE, RESTARTS, text)
+    return FindingLine(Severity.NOTE, "Restarts", text, is_restart_note=True)
 
 
 def _limit_lines(lines: Sequence[FindingLine]) -> list[FindingLine]:
@@ -157,7 +158,10 @@ def _limit_lines(lines: Sequence[FindingLine]) -> list[FindingLine]:
         kept += same_label[:limit]
         if count := len(same_label[limit:]):
             text = f": `--output json` lists {format_count(count, 'other finding')} of this kind"
-            kept.append(FindingLine(same_label[0].severity, label, text))
+            first = same_label[0]
+            kept.append(
+                FindingLine(first.severity, label, text, is_preexisting=first.is_preexisting)
+            )
     return kept
 
 

@@ -14,7 +14,10 @@ _MAX_HIGHLIGHTS = 10
 
 
 def list_highlights(
-    groups: Sequence[ChangeGroup], charts: Counter[str] | None = None
+    groups: Sequence[ChangeGroup],
+    charts: Counter[str] | None = None,
+    *,
+    lists_replaced: bool = True,
 ) -> dict[str, list[CellPart]]:
     """Return the lists that aren't empty, by title.
 
@@ -39,7 +42,7 @@ def list_highlights(
     ]
 
     lists = {
-        "Replaced": _list_replaced_objects(groups),
+        "Replaced": _list_replaced_objects(groups) if lists_replaced else [],
         "Images": [*list_versions(images), *possible_images],
     }
     if charts is not None:

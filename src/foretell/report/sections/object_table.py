@@ -76,7 +76,7 @@ def _make_merge_key(row: ChangeRow) -> Hashable:
     """Return a key that is equal for rows that may be merged. Only updates are merged."""
     change = row.change
     if change.action is not Action.MODIFY:
-        return row.name
+        return row.name  # unique, so the row stays separate
 
     impact = get_impact(change)
     if impact in _MINOR_SUMMARIES:  # minor updates are merged even if their diffs differ
@@ -85,7 +85,6 @@ def _make_merge_key(row: ChangeRow) -> Hashable:
 
 
 def _merge_rows(rows: Sequence[ChangeRow]) -> ChangeRow:
-    """Return one row for similar changes, with the first one's name and the total line counts."""
     first = rows[0]
     minor_summary = _MINOR_SUMMARIES.get(get_impact(first.change))
     change = replace(
@@ -106,7 +105,7 @@ def format_change_heading(row: ChangeRow) -> str:
 
 
 def describe_action(change: ResourceChange) -> str:
-    """Return the action as a phrase, such as `deleted`."""
+    """Return the action as a phrase, such as `deleted`. Special cases precede the plain action."""
     if change.action is Action.DELETE and change.is_kept:
         return "removed, kept in the cluster"
     if change.action is Action.DELETE and not change.is_applied:

@@ -1,4 +1,7 @@
-"""The tables that list a plan's targets: the clusters, applications or stacks that were planned.
+"""The tables that list a plan's targets.
+
+A *deployment* is an application or Terraform module that Foretell plans. A *resource* is the
+cluster or Terraform workspace that it's deployed to. A *target* is one deployment on one resource.
 
 `TARGET_COLUMNS` has a row for each target, whose results are combined in a `TargetRollup`. Large
 plans use `GROUP_COLUMNS`, with a row for each *change group*: targets with identical changes.
@@ -43,7 +46,6 @@ def _make_target_changes_cell(rollup: TargetRollup) -> Cell:
 
 
 def _make_target_details_cell(rollup: TargetRollup) -> Cell:
-    """Return the target's changed objects and problems, or else the reason it has no result."""
     objects = [_make_object_part(change) for change in list_notable_changes(rollup)]
     parts = [*limit_parts(objects, _MAX_NAMES_PER_ROW), *_list_problems(rollup)]
     if is_partly_unknown(rollup):
@@ -74,7 +76,6 @@ def _make_group_targets_cell(group: ChangeGroup) -> Cell:
 
 
 def _make_group_details_cell(group: ChangeGroup) -> Cell:
-    """Return a cell with the change group's title and its problems."""
     # Without changes or a message, the title would only repeat the Changes column.
     first = group.targets[0]
     has_title = (

@@ -8,8 +8,9 @@
     orders: replicas 2 → 3 on prod
     orders and menu change on prod
 
-A result of None means that the form doesn't fit. A *target* (`TargetRollup`) is one planned
-cluster, application or Terraform stack.
+A result of None means that the form doesn't fit. The forms are ordered from alarming to routine,
+and the last one fits any change, so add a new form above it. A *target* (`TargetRollup`) is one
+deployment on one resource, such as `web` on `prod-eu`.
 """
 
 from collections import Counter

@@ -17,17 +17,11 @@ from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.report.changes.applications import ApplicationChange
-from foretell.report.changes.destinations import (
-    Destinations,
-)
+from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import fails_on_assumption, is_unknown
 from foretell.report.sections.diagnostics import name_cause
 from foretell.report.sections.headline.changes import describe_main_change
-from foretell.report.sections.headline.context import (
-    HeadlineContext,
-    Occurrence,
-    join_files,
-)
+from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
 from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.report.sections.headline.problems import list_problems
@@ -45,7 +39,7 @@ def write_headline(
     if report.is_computing:
         return summarize_plan(PlanStatus.COMPUTING, reason=None, summary=report.summary)
 
-    # An undeployed target only lags behind the target branch, which this commit doesn't cause.
+    # Skip targets that differ only because earlier commits are merged, but not yet deployed.
     targets = [
         rollup for rollup in report.targets if rollup.is_affected and not rollup.is_undeployed
     ]
@@ -89,7 +83,10 @@ def _describe_unknown(context: HeadlineContext) -> Headline | None:
 
 
 def _describe_empty_result(context: HeadlineContext) -> Headline:
-    """Return "No changes", after ruling out the cases in which that would be misleading."""
+    """Return "No changes", after ruling out the cases in which that would be misleading.
+
+    A new case can go anywhere above the last two, which report that nothing changes.
+    """
     report = context.report
     if report.inventory_changes:
         return Headline("The inventory changes", DisplayStatus.CHANGED)

@@ -3,8 +3,8 @@
 The most urgent problem becomes the headline, and the others are only counted:
 "web will fail on staging (and 2 other problems)".
 
-A `TargetRollup` holds the results for one cluster, application or stack. Its *findings* come from
-the built-in checks. Its *verdicts* record whether a policy rule or a check blocks the change.
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. Its `TargetRollup` has the
+*findings* of built-in checks, and *verdicts* on whether a policy rule or a check blocks the change.
 """
 
 import re
@@ -13,9 +13,7 @@ from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.impact import (
-    qualify_kind,
-)
+from foretell.model.impact import qualify_kind
 from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import VerdictStatus
@@ -30,11 +28,7 @@ from foretell.report.changes.target_status import (
 )
 from foretell.report.sections.deletions import loses_data
 from foretell.report.sections.headline.changes import describe_removal
-from foretell.report.sections.headline.context import (
-    HeadlineContext,
-    Occurrence,
-    join_files,
-)
+from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 
 _DATA_NOUNS = (
@@ -61,7 +55,11 @@ class _Loss(NamedTuple):
 
 
 def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
-    """Return the report's problems, the most urgent first."""
+    """Return the report's problems, the most urgent first.
+
+    The order only selects the headline. All counts are added up, so a new entry must skip the
+    problems that another one reports, as `_is_breaking` does.
+    """
     return [
         *_list_blocking_findings(context),
         *_list_rule_failures(context),

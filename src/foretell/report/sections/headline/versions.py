@@ -12,10 +12,7 @@ the *destinations* (clusters or environments) that get the version, and mentions
 from collections.abc import Mapping, Sequence
 
 from foretell.model.change import ResourceChange
-from foretell.model.impact import (
-    MINOR_RANK,
-    rank_by_risk,
-)
+from foretell.model.impact import MINOR_RANK, rank_by_risk
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.applications import ApplicationChange
@@ -92,7 +89,7 @@ def _format_updates(
     has_one_name = all(other.name == update.name for other in updates.values())
 
     prefix = subject.text
-    if not update.name:  # the image is replaced by a different one
+    if update.changes_repository:
         prefix += ": image"
     elif has_one_name and (subject.is_plural or not is_named_by(update, first_application.name)):
         prefix += f": {quote_name(update.name)}"  # "shop: redis 7.2 → 7.4"
