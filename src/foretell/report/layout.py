@@ -18,12 +18,10 @@ A *target* is one deployment on one resource, such as `web` on `prod-eu`, and a 
 its results. Its *destination* is the cluster or environment by which the report refers to it.
 """
 
-from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
 
 from foretell.model.commit import CommitReport
-from foretell.model.impact import is_destructive
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.report.changes.applications import list_applications
 from foretell.report.changes.change_groups import (
@@ -32,13 +30,15 @@ from foretell.report.changes.change_groups import (
     list_shared_changes,
 )
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.quoting import quote_name
-from foretell.report.changes.sentences import format_update, name_objects
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.baselines import describe_baselines
-from foretell.report.sections.change_table import ChangeAndDestination, list_distinct_changes
+from foretell.report.sections.change_table import (
+    ChangeAndDestination,
+    list_distinct_changes,
+    spell_out_counts,
+)
 from foretell.report.sections.commit_alerts import (
     limit_items,
     list_missing_results,
@@ -50,15 +50,20 @@ from foretell.report.sections.commit_diffs import (
     is_redundant_deployer_diff,
     title_diffs,
 )
-from foretell.report.sections.deletions import is_deleted_or_kept, loses_data
-from foretell.report.sections.effects import describe_restarts, explain_no_changes
+from foretell.report.sections.deletions import is_deleted_or_kept, list_expected_deletions
+from foretell.report.sections.effects import (
+    count_relabeled,
+    describe_location,
+    describe_new_charts,
+    describe_restarts,
+    explain_no_changes,
+)
 from foretell.report.sections.files import list_commit_notices
 from foretell.report.sections.findings import FindingLine, sort_lines
 from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
-from foretell.text.wording import format_count, join_with_and
 
 MAX_ITEMS = 20
 """The maximum length of a list, such as that of the files that aren't covered."""
@@ -113,17 +118,7 @@ class ReportLayout:
 
     def list_deleted_with_application(self) -> list[str]:
         """Return the objects of the removed applications that no alert names."""
-        if not self._removed_names:
-            return []
-
-        names = []
-        for rollup in self.targets:
-            for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
-                if self.destinations.namer.name_change(rollup, change) not in self._removed_names:
-                    continue
-                if is_destructive(change) and not loses_data(rollup, change):
-                    names.append(name)
-        return list(dict.fromkeys(names))
+        return list_expected_deletions(self.targets, self.destinations, self._removed_names)
 
     # Changes
 
@@ -151,12 +146,10 @@ class ReportLayout:
             return [explain_no_changes(self.targets, self.destinations, len(self.report.files))]
 
         sentences = []
-        where = self.destinations.locate(self._changed_targets)
-        if self.changes and where and not self.has_table:
-            everywhere = self.destinations.describe(self._changed_targets)
-            if self.headline.destination != everywhere:
-                sentences.append(f"The changes below are{where}.")
-
+        if self.changes and not self.has_table:  # a table has a column for the destinations
+            sentences += describe_location(
+                self._changed_targets, self.destinations, in_headline=self.headline.destination
+            )
         sentences += describe_restarts(
             self.targets,
             self.destinations,
@@ -164,34 +157,16 @@ class ReportLayout:
             name_destinations=self.has_table,
             limit=MAX_ITEMS,
         )
-        sentences += self._describe_version_updates()
-        return sentences
-
-    def _describe_version_updates(self) -> Iterator[str]:
-        """Name the new charts that the headline omits, and count the relabeled objects."""
-        updates = (
-            format_update(update)
-            for application in self._applications
-            for update in application.charts
-            if update.new != self.headline.new_value
+        sentences += describe_new_charts(
+            self._applications, in_headline=self.headline.new_value, limit=MAX_ITEMS
         )
-        if charts := list(dict.fromkeys(updates))[:MAX_ITEMS]:
-            subject = "charts are" if len(charts) > 1 else "chart is"
-            yield f"The new {subject} {join_with_and(charts)}."
-
-        if relabeled := {shared.change.short_title for shared in self._version_label_changes}:
-            objects = format_count(len(relabeled), "other object" if self.changes else "object")
-            yield f"In {objects}, only version labels change."
+        sentences += count_relabeled(self._version_label_changes, has_others=bool(self.changes))
+        return sentences
 
     def list_counted_destinations(self) -> list[str]:
         """Spell out each count in the headline or the table: "4 of 9 clusters: a, b, c, d"."""
-        lines = []
-        for targets in (self._changed_targets, *(row.targets for row in self.changes[:MAX_ITEMS])):
-            names = sorted(self.destinations.list_names(targets))
-            if self.destinations.is_counted(targets) and len(names) < self.destinations.count:
-                where = self.destinations.describe(targets, counts=True)
-                lines.append(f"{where}: {', '.join(map(quote_name, names))}")
-        return list(dict.fromkeys(lines))
+        counted = [self._changed_targets, *(row.targets for row in self.changes[:MAX_ITEMS])]
+        return spell_out_counts(counted, self.destinations)
 
     @cached_property
     def undeployed_notes(self) -> list[FindingLine]:

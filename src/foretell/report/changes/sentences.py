@@ -186,7 +186,7 @@ def format_versions(update: Update) -> str:
 
 
 def is_named_by(update: Update, name: str) -> bool:
-    """Return whether the update is unnamed, or either name contains the other as whole words."""
+    """Return whether either name contains the other. An update of the repository has no name."""
     shorter, longer = sorted((update.name, name), key=len)
     return update.changes_repository or f"-{shorter}-" in f"-{longer}-"
 

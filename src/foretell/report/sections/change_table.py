@@ -9,7 +9,7 @@ they have the same predicate in the same *scopes*: the same clusters, or the sam
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from foretell.report.changes.change_groups import (
     ChangeGroup,
 )
 from foretell.report.changes.destinations import Destinations, Scopes
+from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.sentences import (
     Predicate,
     format_sentence,
@@ -79,3 +80,16 @@ def list_distinct_changes(
         )
         for row in ordered
     ]
+
+
+def spell_out_counts(
+    target_groups: Iterable[Sequence[TargetRollup]], destinations: Destinations
+) -> list[str]:
+    """Return a line such as "4 of 9 clusters: a, b, c, d" for each group that is only counted."""
+    lines = []
+    for targets in target_groups:
+        names = sorted(destinations.list_names(targets))
+        if destinations.is_counted(targets) and len(names) < destinations.count:
+            where = destinations.describe(targets, counts=True)
+            lines.append(f"{where}: {', '.join(map(quote_name, names))}")
+    return list(dict.fromkeys(lines))

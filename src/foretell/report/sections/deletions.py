@@ -10,7 +10,7 @@ object's name. Equal templates are grouped, and then the clusters and the names 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence, Set
 from typing import NamedTuple
 
 from foretell.model.change import Action, Effect, Impact, ResourceChange
@@ -151,3 +151,20 @@ def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> list[st
     is_data_loss = template.severity is Severity.FAILS
     size = 1 if is_data_loss or has_long_name else _OBJECTS_PER_LINE
     return [join_with_and(names[start : start + size]) for start in range(0, len(names), size)]
+
+
+def list_expected_deletions(
+    targets: Sequence[TargetRollup], destinations: Destinations, removed_applications: Set[str]
+) -> list[str]:
+    """Return the objects that get no alert, because their whole application is removed."""
+    if not removed_applications:
+        return []
+
+    names = []
+    for rollup in targets:
+        for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
+            if destinations.namer.name_change(rollup, change) not in removed_applications:
+                continue
+            if is_destructive(change) and not loses_data(rollup, change):
+                names.append(name)
+    return list(dict.fromkeys(names))

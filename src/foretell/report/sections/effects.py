@@ -1,12 +1,15 @@
 """Write the sentences about restarts, and the sentence that follows "No changes"."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import (
+    format_update,
     join_objects,
 )
 from foretell.report.sections.findings import (
@@ -14,7 +17,7 @@ from foretell.report.sections.findings import (
     is_restart,
     name_finding_object,
 )
-from foretell.text.wording import format_count
+from foretell.text.wording import format_count, join_with_and
 
 
 def describe_restarts(
@@ -72,3 +75,34 @@ def explain_no_changes(
     if clause.startswith("all "):  # any other lowercase first word may be a cluster's name
         return "All " + clause.removeprefix("all ")
     return clause
+
+
+def describe_location(
+    targets: Sequence[TargetRollup], destinations: Destinations, *, in_headline: str | None
+) -> Iterator[str]:
+    """Yield "The changes below are on staging.", unless the headline names that destination."""
+    where = destinations.locate(targets).lstrip()
+    if where and destinations.describe(targets) != in_headline:
+        yield f"The changes below are {where}."
+
+
+def describe_new_charts(
+    applications: Iterable[ApplicationChange], *, in_headline: str | None, limit: int
+) -> Iterator[str]:
+    """Yield a sentence with the chart updates, except those to the headline's version."""
+    updates = (
+        format_update(update)
+        for application in applications
+        for update in application.charts
+        if update.new != in_headline
+    )
+    if charts := list(dict.fromkeys(updates))[:limit]:
+        subject = "charts are" if len(charts) > 1 else "chart is"
+        yield f"The new {subject} {join_with_and(charts)}."
+
+
+def count_relabeled(changes: Iterable[SharedChange], *, has_others: bool) -> Iterator[str]:
+    """Yield a sentence such as "In 3 other objects, only version labels change"."""
+    if titles := {shared.change.short_title for shared in changes}:
+        objects = format_count(len(titles), "other object" if has_others else "object")
+        yield f"In {objects}, only version labels change."
