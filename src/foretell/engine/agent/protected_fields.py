@@ -16,6 +16,7 @@ from foretell.model.plan import JsonObject
 
 _PROBE_VERSION: Final = Version("")
 _REQUEST_VARIABLES: Final = re.compile(r"\b(?:version|release|variables)\b")
+"""Every template variable that a request can influence. Fields that use none aren't probed."""
 _REF_QUERY: Final = "?ref="
 """In a repository URL, the text after this is the revision, which a request may choose."""
 

@@ -44,6 +44,8 @@ AgentChecks = Mapping[tuple[str, str], AgentCheck]
 def check_agents(plan: Plan, inputs: PlanInputs, agents: Agents) -> AgentChecks:
     """Check the job agents of all revisions. If several define an agent, the head's is used."""
     specs: list[AgentSpec] = []
+    # If a pull request edits the inventory, `base_configs` has the unedited configuration too.
+    # Each configuration has an inventory for the head, and may have one for the base.
     for config in (*inputs.base_configs, inputs):
         if config.base:
             specs += config.base.agents
