@@ -145,7 +145,7 @@ class ReportLayout:
                 return []
             return [explain_no_changes(self.targets, self.destinations, len(self.report.files))]
 
-        sentences = []
+        sentences: list[str] = []
         if self.changes and not self.has_table:  # a table has a column for the destinations
             sentences += describe_location(
                 self._changed_targets, self.destinations, in_headline=self.headline.destination

@@ -1,4 +1,4 @@
-"""Write the sentences about restarts, and the sentence that follows "No changes"."""
+"""Write the sentences above the list of changes, and the one that follows "No changes"."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
