@@ -19,12 +19,20 @@ _CONFIG = (
 )
 
 
+def copy_environment() -> dict[str, str]:
+    """Copy the environment safely from any thread.
+
+    pytest deletes a variable after each test, so `dict(os.environ)` can raise KeyError.
+    """
+    return {name: value for name in os.environ if (value := os.environ.get(name)) is not None}
+
+
 def run_git(directory: Path, *arguments: str) -> str:
     """Run git without the developer's own configuration, and return its stripped output."""
     process = subprocess.run(
         ["git", *_CONFIG, *arguments],
         cwd=directory,
-        env=os.environ | {"GIT_CONFIG_GLOBAL": os.devnull},
+        env=copy_environment() | {"GIT_CONFIG_GLOBAL": os.devnull},
         capture_output=True,
         text=True,
         check=False,

@@ -1,6 +1,5 @@
 """Serve repositories over HTTP with git's own server."""
 
-import os
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -8,6 +7,8 @@ from email.parser import BytesParser
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+
+from tests.support.git import copy_environment
 
 
 @contextmanager
@@ -36,7 +37,7 @@ def serve_git(root: Path, before_request: Callable[[], object] = lambda: None) -
             process = subprocess.run(
                 ["git", "http-backend"],
                 input=self.rfile.read(size),
-                env={**os.environ, **environment},
+                env=copy_environment() | environment,
                 capture_output=True,
                 check=True,
             )
