@@ -284,3 +284,11 @@ def test_the_tests_of_a_chart_are_no_input(name: str) -> None:
     files = Files({"charts/api/Chart.yaml": ""})
     assert classify_file(f"charts/api/{name}", files) is None
     assert classify_file(f"charts/api/templates/{name}", files) == "Helm"
+
+
+@pytest.mark.parametrize("attribute", ["-ident", "!ident"])
+def test_turning_off_a_git_attribute_can_rewrite_files(attribute: str) -> None:
+    old = "*.yaml ident"
+    files = Files({".gitattributes": f"{old}\nweb.yaml {attribute}"}, base={".gitattributes": old})
+
+    assert classify_opaque_file(".gitattributes", files, is_read=False) is InputType.GIT_ATTRIBUTES

@@ -149,7 +149,8 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
 
     old_text, new_text = files.read(path)
     changed_lines = set(new_text.splitlines()) ^ set(old_text.splitlines())
-    attributes = {word.partition("=")[0] for line in changed_lines for word in line.split()}
+    words = (word for line in changed_lines for word in line.split())
+    attributes = {word.lstrip("-!").partition("=")[0] for word in words}  # `-ident` turns it off
     return InputType.GIT_ATTRIBUTES if attributes & {"ident", "working-tree-encoding"} else None
 
 
