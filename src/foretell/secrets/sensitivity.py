@@ -13,13 +13,13 @@ Flags come from Terraform plans, provider schemas (`read_schema_flags`), configu
 (`parse_path_rule`) and Kubernetes Secrets (`secret_manifests.py`).
 """
 
-import re
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from itertools import zip_longest
 from typing import Any, Final, TypeAlias
 
 from foretell.text.diff.align import align
+from foretell.text.diff.fields import split_path
 
 
 class SpecialFlag(Enum):
@@ -40,8 +40,6 @@ SensitiveFlags: TypeAlias = (
 )
 
 WILDCARD: Final = "*"
-# `data` and `"tls.key"` in `data["tls.key"]`.
-_PATH_STEP: Final = re.compile(r'"[^"]*+"|[^.\[\]]++')
 
 
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
@@ -217,8 +215,9 @@ def parse_path_rule(path: str) -> tuple[str, SensitiveFlags]:
     >>> parse_path_rule("my_job.env[*].value")
     ('my_job', {'env': {'*': {'value': True}}})
     """
-    resource_type, *steps = _PATH_STEP.findall(path) or [""]
+    resource_type, *segments = split_path(path) or [""]
     flags: SensitiveFlags = True
-    for step in reversed(steps):
-        flags = {step.strip('"'): flags}
+    for segment in reversed(segments):
+        key = segment.strip(".[]").removeprefix('"').removesuffix('"').replace('\\"', '"')
+        flags = {key: flags}
     return resource_type, flags

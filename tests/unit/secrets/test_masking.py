@@ -850,3 +850,8 @@ def test_a_rotation_is_noted_when_text_becomes_json(password: str, has_note: boo
     annotated = annotate_changes(secrets, old, new, *map(secrets.mask_value, (old, new)))
 
     assert annotated.endswith("(sensitive part changed)") == has_note
+
+
+@pytest.mark.parametrize("path", [r'my_map.data["a\"b"]', 'my_map.data["a"b"]'])
+def test_a_key_in_a_path_rule_can_contain_a_quote(path: str) -> None:
+    assert parse_path_rule(path) == ("my_map", {"data": {'a"b': True}})
