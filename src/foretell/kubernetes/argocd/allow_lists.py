@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from foretell.kubernetes.sources.allow_lists import AllowList
-from foretell.kubernetes.sources.specs import RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.reasons import Reason
 
 _JSONNET_VARIABLE = AllowList("name value code")

@@ -13,7 +13,8 @@ from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
 from foretell.kubernetes.argocd.steps import StepContext, map_together
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.specs import ApplicationSet, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason

@@ -14,7 +14,8 @@ from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import GitPath, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import GitPath
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 

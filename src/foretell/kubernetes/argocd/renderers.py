@@ -25,6 +25,7 @@ from foretell.kubernetes.argocd.steps import (
 from foretell.kubernetes.helm.render import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import Remote
 from foretell.kubernetes.sources.rendering import (
     MAX_REMOTES,
@@ -33,13 +34,7 @@ from foretell.kubernetes.sources.rendering import (
     SourceInspector,
     check_render_size,
 )
-from foretell.kubernetes.sources.specs import (
-    ApplicationSet,
-    ArgoSource,
-    GitPath,
-    RemoteChart,
-    RenderProblem,
-)
+from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, GitPath, RemoteChart
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 

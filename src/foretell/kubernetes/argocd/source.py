@@ -24,13 +24,8 @@ from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import (
-    ArgoSource,
-    GitPath,
-    RemoteChart,
-    RenderProblem,
-    SourceSpec,
-)
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps

@@ -11,7 +11,8 @@ from typing import Any, TypeVar
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.sources.directories import RepositoryReader
-from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.system.reads import Reads
 
 T = TypeVar("T")

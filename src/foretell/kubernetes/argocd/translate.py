@@ -24,13 +24,13 @@ from foretell.kubernetes.argocd.spec import (
 )
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import (
     ApplicationSet,
     ArgoSource,
     DeploySpec,
     GitPath,
     RemoteChart,
-    RenderProblem,
 )
 from foretell.reasons import Reason
 from foretell.text.nested import find_maps, find_strings, get_field, get_maps

@@ -22,7 +22,8 @@ from foretell.kubernetes.sources.objects import (
     YamlDocument,
     parse_objects,
 )
-from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem, ResourceSet
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, ResourceSet
 from foretell.reasons import Reason
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import dump

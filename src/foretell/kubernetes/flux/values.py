@@ -11,8 +11,9 @@ from foretell.kubernetes.flux.references import ReferenceResolver
 from foretell.kubernetes.helm.chart import check_value_count
 from foretell.kubernetes.helm.render import merge_values
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
-from foretell.kubernetes.sources.specs import Placeholder, RenderProblem, find_placeholders
+from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 

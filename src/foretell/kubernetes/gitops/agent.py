@@ -33,6 +33,7 @@ from foretell.kubernetes.gitops.walk import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import RENDERERS
 from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.baseline import ComparedRevisions
@@ -219,7 +220,7 @@ class SourceAgent(KubernetesAgent[C]):
         left_out = find_left_out_objects(pairs)
         failing = set()
         for render in pairs.proposed:
-            if any(problem.is_error and not problem.check for problem in render.problems):
+            if any(problem.is_error and not problem.flux_check for problem in render.problems):
                 failing.add(render.source.title)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
@@ -324,9 +325,9 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
         if render is None:
             continue
         for problem in render.problems:
-            if problem.error and problem.is_error:
+            if isinstance(problem.cause, RaisedError) and problem.is_error:
                 with mask_errors(prefix=prefix):
-                    raise problem.error
+                    raise problem.cause.error
 
 
 def _list_installs(
@@ -341,7 +342,7 @@ def _list_installs(
         render = pair.after
         if render and render.source.helm_release and render.source.key in cascade.installs:
             may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
-            has_failed = any(problem.error for problem in render.problems)
+            has_failed = any(isinstance(problem.cause, RaisedError) for problem in render.problems)
             if may_differ or has_failed or context.has_mandatory_rules:
                 installs.append(pair)
     return installs

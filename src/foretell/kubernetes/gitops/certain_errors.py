@@ -9,11 +9,11 @@ which doesn't exist, or a template with a syntax error.
 import posixpath
 import re
 
-from foretell.errors import MissingPath
+from foretell.errors import ForetellError, MissingPath
 from foretell.kubernetes.gitops.pairs import SourcePair
 from foretell.kubernetes.gitops.uses import list_source_paths
 from foretell.kubernetes.helm.render import ChartError
-from foretell.kubernetes.sources.specs import RenderProblem
+from foretell.kubernetes.sources.problems import FluxCheck, MissingValue, RaisedError, RenderProblem
 
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 """Matches a variable in an error message, or Go's error for one where a number is expected."""
@@ -26,21 +26,23 @@ def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_source
     Args:
         assumes_sources: Whether the planned revision stands in for other branches and tags.
     """
-    if problem.missing_value or problem.check or not problem.is_error:
+    if isinstance(problem.cause, MissingValue | FluxCheck) or not problem.is_error:
         return False
     if _VARIABLE.search(problem.message) or _MISSING_JSONNET_VARIABLE.search(problem.message):
         return False
-    if assumes_sources and _may_fit_other_revision(problem, pair):
+
+    error = problem.cause.error if isinstance(problem.cause, RaisedError) else None
+    if assumes_sources and _may_fit_other_revision(error, pair):
         return False
 
-    if isinstance(problem.error, ChartError):
-        return problem.error.failure.is_syntax_error
-    return not (isinstance(problem.error, MissingPath) and problem.error.is_ignored)
+    if isinstance(error, ChartError):
+        return error.failure.is_syntax_error
+    return not (isinstance(error, MissingPath) and error.is_ignored)
 
 
-def _may_fit_other_revision(problem: RenderProblem, pair: SourcePair) -> bool:
+def _may_fit_other_revision(error: ForetellError | None, pair: SourcePair) -> bool:
     """Return whether the deployer's settings may be right for the revision that it really reads."""
     if not pair.has_same_spec:
         return True
     named_paths = {posixpath.normpath(path) for path in list_source_paths(pair.source)}
-    return isinstance(problem.error, MissingPath) and problem.error.path in named_paths
+    return isinstance(error, MissingPath) and error.path in named_paths

@@ -17,15 +17,10 @@ from foretell.kubernetes.diff.identity import CRD
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import (
-    ArgoCluster,
-    DeploySpec,
-    Directory,
-    GitPath,
-    ValueOrigin,
-)
+from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Directory, GitPath
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
@@ -151,7 +146,9 @@ def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
 
 
 def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
-    values = (problem.missing_value for problem in render.problems if problem.missing_value)
+    values = (
+        problem.cause for problem in render.problems if isinstance(problem.cause, MissingValue)
+    )
     return {value.path for value in values if value.origin is ValueOrigin.CI}
 
 

@@ -24,16 +24,14 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, li
 from foretell.kubernetes.gitops.uses import list_git_sources
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    Directory,
-    Placeholder,
+from foretell.kubernetes.sources.problems import (
+    MissingValue,
     ProblemScope,
     RenderProblem,
     ValueOrigin,
-    find_placeholders,
 )
+from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
+from foretell.kubernetes.sources.specs import DeploySpec, Directory, Placeholder, find_placeholders
 from foretell.model.diagnostic import Diagnostic, make_suggestion
 from foretell.model.evidence import diagnose_unpinned_remotes
 from foretell.reasons import Reason
@@ -133,7 +131,7 @@ def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
 
     That job may not be in the repository yet. Nothing supplies a value whose name is a typo.
     """
-    if problem.missing_value and problem.missing_value.origin is ValueOrigin.UNKNOWN:
+    if isinstance(problem.cause, MissingValue) and problem.cause.origin is ValueOrigin.UNKNOWN:
         return False
     return problem.has_placeholder and pair.before is None and not pair.source.deployer
 
@@ -147,13 +145,13 @@ def _diagnose_old_problems(pair: SourcePair, change: TargetChange) -> Iterator[D
     for problem in pair.after.problems:
         if problem in new_problems:
             continue
-        is_refused_by_flux = bool(problem.check)
+        is_refused_by_flux = bool(problem.flux_check)
         if is_refused_by_flux and not problem.lacks_objects:
             # The cluster may run a version of Flux that accepts it. One example is enough.
-            if problem.check not in refusals:
+            if problem.flux_check not in refusals:
                 detail = f"Flux would refuse {title} with or without this change: {problem.message}"
                 yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
-            refusals.add(problem.check)
+            refusals.add(problem.flux_check)
         elif problem.is_error and not is_refused_by_flux and not change.compares_revisions:
             # Both sides have this error, but a recorded version was deployed, so it worked.
             yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
@@ -182,7 +180,7 @@ def _diagnose_lost_problems(pair: SourcePair, change: TargetChange) -> Iterator[
     for problem in problems:
         if problem.missing_input:
             yield _assume_placeholder(problem, pair)
-        elif problem.lacks_objects or not problem.check:
+        elif problem.lacks_objects or not problem.flux_check:
             prefix = CURRENT_SIDE if problem.is_error else ""
             yield Diagnostic(_get_reason(problem), prefix + problem.message, title)
 
@@ -194,8 +192,10 @@ def _get_reason(problem: RenderProblem) -> Reason:
 def _assume_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
     """Return the assumption for a render problem. All missing Helm values of a source share one."""
     title = pair.source.title
-    names = sorted({str(other.missing_value) for other in pair.problems if other.missing_value})
-    if problem.missing_value and len(names) > 1:
+    names = sorted(
+        {str(other.cause) for other in pair.problems if isinstance(other.cause, MissingValue)}
+    )
+    if isinstance(problem.cause, MissingValue) and len(names) > 1:
         detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
         return Diagnostic(Reason.PLACEHOLDER, detail, title)
 

@@ -8,7 +8,7 @@ from typing import Any
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, KUSTOMIZE_HASH
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem, SkippedGenerator
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
@@ -30,12 +30,12 @@ def list_own_problems(render: Render | None, other: Render | None) -> list[Rende
     unmatched = Counter(problem.identity for problem in other_problems)
     # If both sides fail one of Flux's checks, the cluster probably runs an older Flux that lacks
     # this check. So no fault of that kind counts.
-    lacking_checks = {problem.check for problem in other_problems if problem.check}
+    lacking_checks = {problem.flux_check for problem in other_problems if problem.flux_check}
     problems = []
     for problem in render.problems:
         if unmatched[problem.identity] > 0:
             unmatched[problem.identity] -= 1
-        elif problem.check not in lacking_checks:
+        elif problem.flux_check not in lacking_checks:
             problems.append(problem)
     return problems
 
@@ -43,11 +43,11 @@ def list_own_problems(render: Render | None, other: Render | None) -> list[Rende
 def list_new_problems(pair: SourcePair, pairs: SourcePairs) -> list[RenderProblem]:
     """Return the problems that the change adds. One that only moves to this source isn't new."""
     problems = list_own_problems(pair.after, pair.before)
-    if not any(problem.check for problem in problems):
+    if not any(problem.flux_check for problem in problems):
         return problems
     known = set[object]()
     for render in pairs.current:
-        known.update(problem.identity for problem in render.problems if problem.check)
+        known.update(problem.identity for problem in render.problems if problem.flux_check)
     return [problem for problem in problems if problem.identity not in known]
 
 
@@ -96,9 +96,9 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     for pair in pairs.affected:
         title = pair.source.title
         new_problems = list_new_problems(pair, pairs)
-        if any(problem.lacks_objects or problem.check for problem in new_problems):
+        if any(problem.lacks_objects or problem.flux_check for problem in new_problems):
             incomplete_after.add(title)
-        if any(problem.check for problem in new_problems):
+        if any(problem.flux_check for problem in new_problems):
             refused.add(title)
         old_problems = [] if is_repaired(pair) else list_own_problems(pair.before, pair.after)
         if any(problem.lacks_objects for problem in old_problems):
@@ -151,12 +151,13 @@ def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
     if not (pair.before and pair.after):
         return
     for render, other in ((pair.before, pair.after), (pair.after, pair.before)):
-        plugins = {problem.plugin_digest for problem in render.problems}
-        if any(
-            problem.plugin_digest and problem.plugin_digest not in plugins
-            for problem in other.problems
-        ):
+        if _list_plugin_digests(other) - _list_plugin_digests(render):
             yield from Counter(render.generators) - Counter(other.generators)
+
+
+def _list_plugin_digests(render: Render) -> set[str]:
+    causes = (problem.cause for problem in render.problems)
+    return {cause.config_digest for cause in causes if isinstance(cause, SkippedGenerator)}
 
 
 def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs, list[Diagnostic]]:

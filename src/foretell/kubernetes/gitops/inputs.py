@@ -9,8 +9,9 @@ from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
-from foretell.kubernetes.sources.specs import GitPath, RenderProblem, Variables
+from foretell.kubernetes.sources.specs import GitPath, Variables
 
 _DEPLOYABLE_FILE = re.compile(
     r"(?!\.|docs?/).*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini|(?:j|lib)sonnet)"

@@ -14,7 +14,8 @@ from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, Release, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 

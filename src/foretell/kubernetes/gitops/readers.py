@@ -24,13 +24,8 @@ from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    FluxCheck,
-    RenderProblem,
-    UndeclaredField,
-    find_placeholders,
-)
+from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, UndeclaredField, find_placeholders
 from foretell.reasons import Reason
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
@@ -135,7 +130,7 @@ def make_problem(
     if isinstance(error, NotRenderable):
         return RenderProblem.from_error(error)
     if isinstance(error, UndeclaredField):
-        return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, check=FluxCheck.SCHEMA)
+        return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, cause=FluxCheck.SCHEMA)
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = (
         deployer is not None and deployer.deployers == ("",) and "${" in deployer.text
@@ -149,6 +144,5 @@ def make_problem(
         Reason.OLD_ERROR,
         suggestion=APIS_SUGGESTION if lacks_apis else "",
         is_error=isinstance(error, VersionNotFound) or not may_succeed,
-        lacks_apis=lacks_apis,
-        error=error,
+        cause=RaisedError(error, lacks_apis=lacks_apis),
     )

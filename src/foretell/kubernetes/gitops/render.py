@@ -16,13 +16,13 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Directory,
     Release,
-    RenderProblem,
     SourceSpec,
     find_placeholders,
 )

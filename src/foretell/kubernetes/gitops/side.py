@@ -20,13 +20,14 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import (
     is_same_repository,
     list_planned_urls,
     parse_source_url,
 )
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Directory, GitPath, RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, Directory, GitPath
 from foretell.model.digest import digest
 from foretell.system.tree import join_without_links
 from foretell.text.nested import get_field

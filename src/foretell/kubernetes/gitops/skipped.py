@@ -17,7 +17,8 @@ from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import TokenIndex, read_input
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.specs import ArgoSource, Release, RenderProblem, ResourceSet
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.secrets.names import SecretNames
 from foretell.system.reads import Reads

@@ -15,14 +15,9 @@ from foretell.kubernetes.gitops.applications import ApplicationObjects
 from foretell.kubernetes.gitops.incomparable import list_own_problems
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
-from foretell.kubernetes.sources.specs import (
-    ArgoSource,
-    DeploySpec,
-    GitPath,
-    Release,
-    RenderProblem,
-)
+from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.evidence import SourceUse
 from foretell.system.reads import Changes

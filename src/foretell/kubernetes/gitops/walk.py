@@ -57,8 +57,9 @@ from foretell.kubernetes.gitops.skipped import (
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex, encode
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.rendering import RenderContext, SourceInspector
-from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.reasons import Reason
@@ -765,7 +766,9 @@ def _list_hidden_deployers(render: Render) -> Iterator[RenderedObject]:
     if deployer and deployer.kind in ("ApplicationSet", "ResourceSet") and render.lacks_objects:
         yield deployer
     for problem in render.problems:
-        for value in problem.hidden_deployers:
+        if not isinstance(problem.cause, UnreadableDeployers):
+            continue
+        for value in problem.cause.objects:
             group, kind = str(value["apiVersion"]).partition("/")[0], str(value.get("kind"))
             namespace = str(get_field(value, "metadata", "namespace") or "")
             hidden = RenderedObject(group, kind, namespace, "", dump(value), dict(value), "")

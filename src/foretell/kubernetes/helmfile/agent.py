@@ -32,7 +32,8 @@ from foretell.kubernetes.helmfile.releases import (
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import DeploySpec, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.system.reads import Changes, Reads

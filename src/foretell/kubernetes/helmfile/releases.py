@@ -23,6 +23,7 @@ from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
@@ -31,7 +32,6 @@ from foretell.kubernetes.sources.specs import (
     GitPath,
     Release,
     RemoteChart,
-    RenderProblem,
 )
 from foretell.model.digest import digest
 from foretell.reasons import Reason

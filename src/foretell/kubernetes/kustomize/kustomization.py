@@ -25,16 +25,14 @@ from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_g
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.remotes import Remote, parse_remote
-from foretell.kubernetes.sources.specs import (
-    Directory,
-    GitPath,
-    Release,
-    RemoteChart,
-    RemoteFile,
+from foretell.kubernetes.sources.problems import (
+    MissingFile,
     RenderProblem,
+    SkippedGenerator,
     make_placeholder_problem,
 )
+from foretell.kubernetes.sources.remotes import Remote, parse_remote
+from foretell.kubernetes.sources.specs import Directory, GitPath, Release, RemoteChart, RemoteFile
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -352,8 +350,8 @@ class _KustomizationCopier:
         name = self._reader.relative_path(path)
         problem = make_placeholder_problem(
             f"{name} doesn't exist: check the path",
-            f"the file {name}",
-            is_ignored=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
+            MissingFile(),
+            is_expected=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
         )
         self._build.problems.append(replace(problem, file=name))
         return self._add_file(f"missing/{name}", b"")
@@ -432,7 +430,9 @@ class _KustomizationCopier:
             if is_local_path and (path := self._resolve_local(entry)).is_file():
                 config = self._reader.read(path)
             problem = RenderProblem(
-                error.message, error.diagnostic_reason, plugin_digest=digest("plugin", config)
+                error.message,
+                error.diagnostic_reason,
+                cause=SkippedGenerator(digest("plugin", config)),
             )
             self._build.problems.append(problem)
             self._reader.record_possible_inputs(self._directory)

@@ -11,6 +11,7 @@ from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomi
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
 from foretell.kubernetes.sources.rendering import (
     MAX_REMOTES,
@@ -20,7 +21,7 @@ from foretell.kubernetes.sources.rendering import (
     add_ignore_files,
     check_render_size,
 )
-from foretell.kubernetes.sources.specs import Directory, ProblemScope, Release, RenderProblem
+from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
@@ -130,7 +131,9 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     except RendererError:
         if not (
             problems := tuple(
-                problem for problem in problems if not (problem.check or problem.has_placeholder)
+                problem
+                for problem in problems
+                if not (problem.flux_check or problem.has_placeholder)
             )
         ):
             raise

@@ -25,16 +25,15 @@ from foretell.kubernetes.helm.render import ChartError, HelmInputs, HelmOutput, 
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
 from foretell.kubernetes.releases.ci_commands import may_set_in_file, sets_value
-from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import (
-    PLACEHOLDER_PREFIX,
-    GitPath,
+from foretell.kubernetes.sources.problems import (
     MissingValue,
-    Release,
     RenderProblem,
+    UnsetValue,
     ValueOrigin,
     make_placeholder_problem,
 )
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, GitPath, Release
 from foretell.reasons import Reason
 from foretell.text.nested import get_field
 from foretell.text.wording import join_names
@@ -122,8 +121,7 @@ class _PlaceholderSearch:
 
     def _add(self, value: MissingValue, error: str) -> None:
         is_from_ci = value.origin is ValueOrigin.CI
-        problem = make_placeholder_problem(error, f"the value {value}", is_ignored=is_from_ci)
-        self._problems[value.path] = replace(problem, missing_value=value)
+        self._problems[value.path] = make_placeholder_problem(error, value, is_expected=is_from_ci)
 
     async def _add_missing_values(self, error: ChartError) -> bool:
         """Add placeholders for the values that an error may be about. Return False if none is."""
@@ -190,7 +188,7 @@ class _PlaceholderSearch:
             f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
             "in the inventory",
             Reason.HIDDEN_VALUE,
-            lacks_unset_value=first.is_error,
+            cause=UnsetValue() if first.is_error else None,
         )
         return ChartRender(
             self._make_inputs(self._problems), None, (*self._problems.values(), failure)

@@ -27,16 +27,15 @@ from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
 from foretell.kubernetes.releases.objects import read_inputs, read_release_output
 from foretell.kubernetes.releases.placeholders import render_with_placeholders
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     EncryptedValues,
     GitPath,
-    ProblemScope,
     Release,
     RemoteChart,
-    RenderProblem,
 )
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest

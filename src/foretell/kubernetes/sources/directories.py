@@ -14,7 +14,8 @@ from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.specs import Directory, FluxCheck, ProblemScope, RenderProblem
+from foretell.kubernetes.sources.problems import FluxCheck, ProblemScope, RenderProblem
+from foretell.kubernetes.sources.specs import Directory
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, join_without_links, safe_join
@@ -265,7 +266,7 @@ class RepositoryReader:
                 "Add a kustomization.yaml without it, or list it in .sourceignore"
             )
             problem = RenderProblem(
-                reason, is_error=True, lacks_objects=False, check=FluxCheck.FILES
+                reason, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
             )
             self.problems.append(problem)
         return any(are_objects)

@@ -8,7 +8,7 @@ from typing import Any
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.sources.objects import parse_objects
-from foretell.kubernetes.sources.specs import ProblemScope, RenderProblem
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, UnreadableDeployers
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.yaml import load_documents
@@ -78,7 +78,7 @@ def add_hidden_deployers(problem: RenderProblem, text: str) -> RenderProblem:
             if isinstance(value, dict) and _DEPLOYER_API.search(str(value.get("apiVersion"))):
                 deployers.append(value)
     return (
-        replace(problem, hidden_deployers=tuple(deployers), scope=ProblemScope.SOURCE)
+        replace(problem, cause=UnreadableDeployers(tuple(deployers)), scope=ProblemScope.SOURCE)
         if deployers
         else problem
     )

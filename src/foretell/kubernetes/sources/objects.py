@@ -8,7 +8,8 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.specs import Placeholder, RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import Placeholder
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.text.yaml import dump

@@ -14,13 +14,8 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.manifests import Manifest, RawRender, parse_renders
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, parse_objects
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    FluxCheck,
-    Placeholder,
-    RenderProblem,
-    find_placeholders,
-)
+from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 from foretell.model.change import format_object_title
 from foretell.model.config_merge import merge_config
@@ -44,7 +39,7 @@ class SourceObjects:
 
     def refuse(self, check: FluxCheck, reason: str) -> None:
         """Record a fault. The objects are read as if Flux accepted it."""
-        self.refusals.append(RenderProblem(reason, is_error=True, lacks_objects=False, check=check))
+        self.refusals.append(RenderProblem(reason, is_error=True, lacks_objects=False, cause=check))
 
 
 def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> SourceObjects:

@@ -26,6 +26,7 @@ from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_include
 from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import (
     Remote,
     authorize_chart,
@@ -43,7 +44,6 @@ from foretell.kubernetes.sources.specs import (
     Release,
     RemoteChart,
     RemoteFile,
-    RenderProblem,
     SourceSpec,
     find_includes,
 )

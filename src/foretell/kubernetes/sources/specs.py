@@ -1,16 +1,13 @@
 """Describe what to render, with the same classes for Flux, Argo CD and Kustomize."""
 
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
 from typing import Any, Protocol, Self
 
-from foretell.errors import AgentRejected, ForetellError, NotRenderable
+from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
-from foretell.kubernetes.unrendered import strip_positions
-from foretell.reasons import Reason
+from foretell.kubernetes.sources.problems import RenderProblem
 
 PLACEHOLDER_PREFIX = "placeholder-"
 """Starts each text that stands for a value which a plan can't know."""
@@ -18,136 +15,6 @@ PLACEHOLDER_PREFIX = "placeholder-"
 
 class UndeclaredField(AgentRejected):
     """A Flux object has a field that its CRD lacks."""
-
-
-class FluxCheck(StrEnum):
-    """A kind of fault for which Flux 2.9 refuses to apply a deployer's objects."""
-
-    DECRYPTION = "decryption"
-    FILES = "files"
-    NAMESPACE = "namespace"
-    SCHEMA = "schema"
-    VARIABLES = "variables"
-
-
-_CHART_REFUSAL = re.compile(r"execution error at \([^()]*+\): ")
-"""What helm prints before the message of `fail` or `required`."""
-
-
-class ProblemScope(StrEnum):
-    """What the objects behind a render problem depend on. If that stays the same, so do they."""
-
-    SOURCE = "source"
-    """All inputs of the source."""
-    BUILD = "build"
-    """All inputs of the source, except for the manifests of its other objects."""
-    FILE = "file"
-    """Only the render problem's `file`."""
-    FINGERPRINT = "fingerprint"
-    """Only what the render problem's `fingerprint` covers."""
-
-
-class ValueOrigin(StrEnum):
-    """The evidence that a deployment supplies a Helm value which isn't in git."""
-
-    CI = "ci"
-    """A CI command passes it with `--set`."""
-    DECLARED = "declared"
-    """The template calls it `required`, or a values file of the chart or of CI may set it."""
-    UNKNOWN = "unknown"
-    """There is none, so its name may be a typo."""
-
-
-@dataclass(frozen=True, slots=True)
-class MissingValue:
-    """A Helm value without which a chart fails."""
-
-    path: tuple[str, ...]
-    origin: ValueOrigin
-
-    def __str__(self) -> str:
-        return ".".join(self.path)
-
-
-@dataclass(frozen=True, slots=True)
-class RenderProblem:
-    """Why the render of one source is incomplete, on one side.
-
-    `gitops/diagnostics.py` compares the render problems of both sides, and turns them into
-    diagnostics.
-
-    `is_error` means that the real deployment would fail too. If `lacks_objects` is false, all
-    objects were rendered, but some of their field values are unknown. `check` is set for a fault
-    that an older version of Flux accepts.
-    """
-
-    message: str
-    reason: Reason = Reason.UNSUPPORTED
-    is_error: bool = False
-    lacks_objects: bool = True
-    check: FluxCheck | None = None
-    scope: ProblemScope = ProblemScope.SOURCE
-    file: str = ""
-    """The file that is missing or can't be read, if the source's other files are rendered."""
-    fingerprint: str = field(default="", repr=False)
-    """A digest of the text that can't be read."""
-    plugin_digest: str = field(default="", compare=False, repr=False)
-    """For a generator plug-in of Kustomize: a digest of its config."""
-    lacks_apis: bool = False
-    """Whether a chart has failed that asks which APIs the cluster has."""
-    error: ForetellError | None = field(default=None, compare=False, repr=False)
-    missing_input: str = ""
-    """What isn't in git, such as "the value image.tag"."""
-    missing_value: MissingValue | None = None
-    """Set if the missing input is a Helm value."""
-    lacks_unset_value: bool = False
-    """Whether a chart fails even with a placeholder, for a value that no CI command sets."""
-    has_placeholder: bool = False
-    """Whether the source was rendered with a placeholder for what is missing or can't be read."""
-    hidden_deployers: tuple[Mapping[str, Any], ...] = field(default=(), compare=False, repr=False)
-    """The Flux and Argo CD objects behind it, as far as they can be read. They name more inputs."""
-    suggestion: str = field(default="", compare=False)
-    """As in `Diagnostic`."""
-
-    @classmethod
-    def from_error(cls, error: NotRenderable) -> Self:
-        """Return the render problem of a source that may be valid."""
-        return cls(error.message, error.diagnostic_reason, suggestion=error.suggestion)
-
-    @property
-    def is_failure(self) -> bool:
-        """Whether the source can't be deployed from what is in git, not even with placeholders."""
-        return (self.is_error and not self.has_placeholder) or self.lacks_unset_value
-
-    @property
-    def omits_values(self) -> bool:
-        """Whether a chart was rendered without the values of a Secret."""
-        return self.reason is Reason.HIDDEN_VALUE and self.has_placeholder
-
-    @property
-    def identity(self) -> tuple[object, ...]:
-        """What is equal if both sides have the same render problem, even on another line."""
-        subject = self.missing_input or strip_positions(self.message)
-        if self.lacks_apis:  # the chart's own words count, in whichever version and template
-            subject = _CHART_REFUSAL.split(subject, maxsplit=1)[-1]
-        return self.reason, self.is_error, subject, self.fingerprint
-
-
-def make_placeholder_problem(
-    error: str, missing_input: str, *, is_ignored: bool = False
-) -> RenderProblem:
-    """Return the problem for an input that isn't in git. A new one is reported as `error`.
-
-    An input that git `is_ignored` was never meant to be there, so that is no error.
-    """
-    return RenderProblem(
-        error,
-        Reason.PLACEHOLDER,
-        is_error=not is_ignored,
-        lacks_objects=False,
-        missing_input=missing_input,
-        has_placeholder=True,
-    )
 
 
 @dataclass(frozen=True, slots=True, order=True)

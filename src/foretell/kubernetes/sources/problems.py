@@ -1,0 +1,206 @@
+"""Describe why the render of a source (a directory, chart or file) is incomplete.
+
+A renderer sees only one revision, so it can't decide whether a problem matters. For example, an
+encrypted manifest hides nothing if the pull request doesn't touch it. The renderer therefore only
+records a `RenderProblem`. `gitops/diagnostics.py` compares the problems of the base and the head,
+and reports each as an error, as a reason for Unknown, or as pre-existing.
+
+Most problems need only a message and a reason. One that needs special treatment also has a `cause`,
+which holds the data for that case.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any, Self
+
+from foretell.errors import ForetellError, NotRenderable
+from foretell.kubernetes.unrendered import strip_positions
+from foretell.reasons import Reason
+
+_HELM_FAILURE_PREFIX = re.compile(r"execution error at \([^()]*+\): ")
+"""Helm prints this before the message of a template's `fail` or `required`."""
+
+
+class ProblemScope(StrEnum):
+    """The inputs that the unrendered objects depend on. If those are unchanged, so are they."""
+
+    SOURCE = "source"
+    """All inputs of the source."""
+    BUILD = "build"
+    """All inputs of the source, except for the manifests of its other objects."""
+    FILE = "file"
+    """Only the problem's `file`."""
+    FINGERPRINT = "fingerprint"
+    """Only the text that the problem's `fingerprint` covers."""
+
+
+class FluxCheck(StrEnum):
+    """A check for which Flux 2.9 refuses to apply the objects. An older Flux may lack it."""
+
+    DECRYPTION = "decryption"
+    FILES = "files"
+    NAMESPACE = "namespace"
+    SCHEMA = "schema"
+    VARIABLES = "variables"
+
+
+class ValueOrigin(StrEnum):
+    """The evidence that the real deployment supplies a Helm value which isn't in git."""
+
+    CI = "ci"
+    """A CI command passes it with `--set`."""
+    DECLARED = "declared"
+    """The template calls it `required`, or a values file of the chart or of CI may set it."""
+    UNKNOWN = "unknown"
+    """There is none, so its name may be a typo."""
+
+
+@dataclass(frozen=True, slots=True)
+class MissingValue:
+    """A chart fails without a Helm value that isn't in git, such as `("image", "tag")`."""
+
+    path: tuple[str, ...]
+    origin: ValueOrigin
+
+    def __str__(self) -> str:
+        return ".".join(self.path)
+
+
+@dataclass(frozen=True, slots=True)
+class MissingFile:
+    """A Kustomize generator reads a file that isn't in git. The problem's `file` names it."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnsetValue:
+    """A chart fails even with a placeholder, for a value that no CI command sets."""
+
+
+@dataclass(frozen=True, slots=True)
+class SkippedGenerator:
+    """A kustomization has a generator plug-in, which Foretell doesn't run."""
+
+    config_digest: str = field(compare=False, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadableDeployers:
+    """Ambiguous YAML contains Flux or Argo CD objects, so it also hides the paths they deploy.
+
+    Attributes:
+        objects: One possible reading of those objects.
+    """
+
+    objects: tuple[Mapping[str, Any], ...] = field(compare=False, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class RaisedError:
+    """Reading or rendering the source raised an error.
+
+    Attributes:
+        lacks_apis: The chart checks `.Capabilities`, so it may work with the real cluster's APIs.
+    """
+
+    error: ForetellError = field(compare=False, repr=False)
+    lacks_apis: bool = False
+
+
+ProblemCause = (
+    FluxCheck
+    | MissingValue
+    | MissingFile
+    | UnsetValue
+    | SkippedGenerator
+    | UnreadableDeployers
+    | RaisedError
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RenderProblem:
+    """A reason why the render of one source in one revision is incomplete.
+
+    Attributes:
+        is_error: The real deployment would fail too.
+        lacks_objects: Objects may be missing. If false, at most some of their fields are unknown.
+        has_placeholder: The source was rendered with a substitute for a missing or hidden input.
+        file: The repository path of the one file that is missing or unreadable, or "".
+        fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
+        suggestion: YAML for the inventory that would solve the problem.
+    """
+
+    message: str
+    reason: Reason = Reason.UNSUPPORTED
+    is_error: bool = False
+    lacks_objects: bool = True
+    has_placeholder: bool = False
+    scope: ProblemScope = ProblemScope.SOURCE
+    file: str = ""
+    fingerprint: str = field(default="", repr=False)
+    suggestion: str = field(default="", compare=False)
+    cause: ProblemCause | None = None
+
+    @classmethod
+    def from_error(cls, error: NotRenderable) -> Self:
+        """Return the problem of a source that may be valid, but that Foretell can't render."""
+        return cls(error.message, error.diagnostic_reason, suggestion=error.suggestion)
+
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """A key that matches the same problem in the other revision, even on another line."""
+        subject = self.missing_input or strip_positions(self.message)
+        if self.lacks_apis:
+            # Keep only the chart's own message, which an update may move to another template.
+            subject = _HELM_FAILURE_PREFIX.split(subject, maxsplit=1)[-1]
+        return self.reason, self.is_error, subject, self.fingerprint
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the source can't be deployed from git, not even with placeholders."""
+        return (self.is_error and not self.has_placeholder) or isinstance(self.cause, UnsetValue)
+
+    @property
+    def omits_values(self) -> bool:
+        """Whether a chart was rendered without the values of a Secret."""
+        return self.reason is Reason.HIDDEN_VALUE and self.has_placeholder
+
+    @property
+    def lacks_apis(self) -> bool:
+        """Whether a chart failed that may work with the real cluster's APIs."""
+        return isinstance(self.cause, RaisedError) and self.cause.lacks_apis
+
+    @property
+    def flux_check(self) -> FluxCheck | None:
+        """The check that fails, if the problem is that Flux would refuse the objects."""
+        return self.cause if isinstance(self.cause, FluxCheck) else None
+
+    @property
+    def missing_input(self) -> str | None:
+        """A phrase for the input that isn't in git, such as "the value image.tag"."""
+        if isinstance(self.cause, MissingValue):
+            return f"the value {self.cause}"
+        if isinstance(self.cause, MissingFile):
+            return f"the file {self.file}"
+        return None
+
+
+def make_placeholder_problem(
+    message: str, cause: MissingValue | MissingFile, *, is_expected: bool
+) -> RenderProblem:
+    """Return the problem for an input that isn't in git, and was replaced with a placeholder.
+
+    Args:
+        message: The error to report if only the head has the problem.
+        is_expected: The input isn't meant to be in git: git ignores the file, or CI sets the value.
+    """
+    return RenderProblem(
+        message,
+        Reason.PLACEHOLDER,
+        is_error=not is_expected,
+        lacks_objects=False,
+        has_placeholder=True,
+        cause=cause,
+    )
