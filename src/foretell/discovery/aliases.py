@@ -24,13 +24,13 @@ from foretell.discovery.references import (
     find_values,
 )
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.files import BASE
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.text.urls import Url
 
 FLUX_SYSTEM = "flux-system"
 """The name that `flux bootstrap` gives to the source and the Kustomization of a cluster."""
-_MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
 _URL_KEYS = r"(?i:\w*(?:repo|repo_?url)|url)"
 """Keys in Helm values, such as `url`, `gitRepo` and `repoURL`."""
 _MIN_LOCAL_SHARE = 0.5
@@ -147,7 +147,7 @@ def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInF
     for file, obj in objects:
         paths = layout.find_deployed_paths(file, obj) - {""}  # every repository has a root
         names = (name for path in paths for name in layout.files.list_files(path))
-        if any(name in base.files and name.endswith(_MANIFEST_SUFFIXES) for name in names):
+        if any(name in base.files and name.endswith(MANIFEST_SUFFIXES) for name in names):
             local_count += 1
     return local_count >= _MIN_LOCAL_SHARE * len(objects)
 

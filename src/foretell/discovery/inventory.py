@@ -39,10 +39,8 @@ _RELEASE = {
 _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
     Tool.HELM: {"chart": _PATH, **_RELEASE},
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
-    Tool.KUSTOMIZE: {"path": _PATH},
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
     Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
-    Tool.JSONNET: {"path": _PATH},
     Tool.TERRAFORM: {
         "repository": {"url": ".", "path": _PATH},
         "varFiles": _FILES,
@@ -119,7 +117,7 @@ def _make_selector(field: str, value: str) -> str:
 def _describe_agent(
     tool: Tool, targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> dict[str, object]:
-    config = dict(_AGENT_CONFIGS[tool])
+    config = dict(_AGENT_CONFIGS.get(tool, {"path": _PATH}))
     if tool is not Tool.TERRAFORM:
         config["namespace"] = "{{ resource.config.namespace }}"
 
@@ -151,8 +149,8 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, object]:
             config["environment"] = target.helmfile_environment
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
-        case Tool.KUSTOMIZE | Tool.JSONNET:
-            pass
+        case _:
+            pass  # the other agents need only the path
 
     if target.tool is not Tool.TERRAFORM:
         config["namespace"] = target.namespace

@@ -240,7 +240,7 @@ def _find_programs(
     for renderer in list_file_renderers():
         candidates = [
             path
-            for path in filter(renderer.claims, paths)
+            for path in filter(renderer.file_format.includes, paths)
             if not is_skipped(path) and charts.isdisjoint(list_parents(path))
         ]
         programs |= renderer.recognize(files, candidates)

@@ -12,7 +12,6 @@ from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
-from foretell.kubernetes.renderers import find_file_renderer
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan_report import PlanReport
@@ -29,7 +28,7 @@ def compute_coverage(
 ) -> tuple[ChangedFile, ...]:
     """Return an entry for each changed file. Run this in the sandbox: it parses the files."""
     changes = change.changes
-    checkouts = ComparedCheckouts(changes.base, changes.head, _name_renderer)
+    checkouts = ComparedCheckouts(changes.base, changes.head)
     calculator = CoverageCalculator(reports, change.all_inputs, checkouts, change.inventory_paths)
     files = calculator.compute(changes.files)
     files = locate_findings(files, list_targets(reports), changes.base, changes.head)
@@ -38,11 +37,6 @@ def compute_coverage(
     files = _mark_blocking_files(files, change)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
     return tuple(_exempt_if_undeployed(file, excluded_by) for file in files)
-
-
-def _name_renderer(file_name: str) -> str:
-    renderer = find_file_renderer(file_name)
-    return renderer.name if renderer else ""
 
 
 def _mark_blocking_files(

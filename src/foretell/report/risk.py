@@ -22,6 +22,7 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import is_unknown
 from foretell.model.evidence import RemoteChange
+from foretell.model.file_formats import is_renderer_code
 from foretell.model.finding import Check, Finding, is_preexisting_limit
 from foretell.model.impact import changes_image
 from foretell.model.rollup import TargetRollup, select_affected
@@ -35,7 +36,7 @@ _HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
 """Hidden files and directories configure CI systems and other tools."""
 _DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
 _DEPLOYMENT_INPUT = re.compile(
-    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|jsonnet|libsonnet|env|helmignore)|/NOTES\.txt)\Z"
+    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
 )
 """File types that are only rendered. A script in a chart's directory may also run elsewhere."""
 
@@ -62,7 +63,8 @@ def _assess_file(file: ChangedFile) -> Risk:
     if file.coverage in (Coverage.NOT_COVERED, Coverage.OTHER_DEPLOYMENT):
         return Risk.UNKNOWN
 
-    is_input = file.is_only_input and _DEPLOYMENT_INPUT.search(file.path)
+    has_input_type = _DEPLOYMENT_INPUT.search(file.path) or is_renderer_code(file.path)
+    is_input = file.is_only_input and has_input_type
     is_harmless = is_input or _DOCUMENTATION.search(file.path)
     return Risk.NONE if is_harmless and not _HIDDEN.search(file.path) else Risk.REVIEW
 

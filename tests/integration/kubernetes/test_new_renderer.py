@@ -1,7 +1,6 @@
 """The recipe in CONTRIBUTING.md: a renderer is one class, and one line that registers it."""
 
 import json
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,12 +9,12 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
-from foretell.kubernetes import renderers
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
 from foretell.kubernetes.sources.specs import GitPath
+from foretell.model.file_formats import FILE_FORMATS, FileFormat
 from foretell.system.reads import Reads
 from tests.support.git import GitRepository
 
@@ -36,8 +35,6 @@ def read_flags(reads: Reads, source: FlagsFile) -> YamlDocument:
 
 class FlagsRenderer(FileRenderer[FlagsFile]):
     source_type = FlagsFile
-    name = "Flags"
-    file_names = re.compile(r".*\.flags")
 
     def make_source(self, location: GitPath) -> FlagsFile:
         return FlagsFile(location)
@@ -50,14 +47,17 @@ class FlagsRenderer(FileRenderer[FlagsFile]):
         return RenderResult((await context.tools.isolation.run(read_flags, reads, source),))
 
 
+FLAGS = FileFormat(name="Flags", renderer=f"{__name__}:FlagsRenderer", suffix=".flags")
+
+
 @pytest.fixture(autouse=True)
 def repository(work_tree: GitRepository) -> Iterator[None]:
     files = {"web.flags": "beta=off", "api.flags": "beta=off", "old.flags": "beta=off"}
     files["foretell.yaml"] = "discovery: {exclude: [old.flags]}"
     work_tree.commit(files)
-    renderers.RENDERERS.append(FlagsRenderer())
+    FILE_FORMATS.append(FLAGS)
     yield
-    renderers.RENDERERS.pop()
+    FILE_FORMATS.remove(FLAGS)
 
 
 def plan(capsys: pytest.CaptureFixture[str]) -> Any:

@@ -60,9 +60,6 @@ class Files:
             posixpath.basename(path) for path in paths if posixpath.dirname(path) == directory
         )
 
-    def name_renderer(self, file_name: str) -> str:
-        return "Jsonnet" if file_name.endswith(".jsonnet") else ""
-
     def is_submodule(self, path: str) -> bool:
         return path == "vendor/platform"
 
@@ -292,3 +289,10 @@ def test_turning_off_a_git_attribute_can_rewrite_files(attribute: str) -> None:
     files = Files({".gitattributes": f"{old}\nweb.yaml {attribute}"}, base={".gitattributes": old})
 
     assert classify_opaque_file(".gitattributes", files, is_read=False) is InputType.GIT_ATTRIBUTES
+
+
+@pytest.mark.parametrize("name", ["main.jsonnet", "web.libsonnet", "jsonnetfile.json"])
+def test_any_pair_of_checkouts_classifies_jsonnet(tmp_path: Path, name: str) -> None:
+    """Mandatory rules apply to a skipped target only if one of its changed files has a type."""
+    (tmp_path / name).write_text("{}")
+    assert classify_file(name, ComparedCheckouts(tmp_path, tmp_path)) == "Jsonnet"

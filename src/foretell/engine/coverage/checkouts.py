@@ -3,20 +3,18 @@
 import os
 import posixpath
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.model.file_formats import is_renderer_code
 from foretell.system.tree import list_entries, safe_join
 
 _MAX_BYTES = 4 * 1024**2
 """Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
-_REFERRING_FILE = re.compile(
-    r"(?!docs?/).*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|jsonnet|libsonnet|cue|sh)|Makefile)"
-)
-"""The files that can refer to a deployed path: configs and scripts outside `doc/` and `docs/`."""
+_CONFIG_OR_SCRIPT = re.compile(r".*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|cue|sh)|Makefile)")
 _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
 
@@ -27,12 +25,9 @@ class ComparedCheckouts:
     The checkouts are untrusted. A file that is outside of them, even by a link, reads as missing.
     """
 
-    def __init__(
-        self, base: Path, head: Path, name_renderer: Callable[[str], str] = lambda _: ""
-    ) -> None:
+    def __init__(self, base: Path, head: Path) -> None:
         self._base = base
         self._head = head
-        self._name_renderer = name_renderer
         self._names_by_directory: dict[str, Sequence[str]] = {}
 
     def read(self, path: str) -> tuple[str, str]:
@@ -54,9 +49,6 @@ class ComparedCheckouts:
             self._names_by_directory[directory] = sorted(names)
         return self._names_by_directory[directory]
 
-    def name_renderer(self, file_name: str) -> str:
-        return self._name_renderer(file_name)
-
     def is_submodule(self, path: str) -> bool:
         # Git tracks no empty directories, but leaves one for a submodule that isn't checked out.
         directories = (root / path for root in (self._base, self._head))
@@ -68,7 +60,7 @@ class ComparedCheckouts:
         for file in list_entries(self._head, ""):
             if os.path.islink(self._head / file):
                 words = [os.readlink(self._head / file)]
-            elif _REFERRING_FILE.fullmatch(file):
+            elif _may_refer_to_paths(file):
                 words = _PATH_WORD.findall(_read_start(self._head, file))
             else:
                 continue
@@ -100,6 +92,12 @@ def _leads_into(word: str, directory: str, path: str) -> bool:
         if len(patterns) >= len(names) and all(map(fnmatchcase, names, patterns)):
             return True
     return False
+
+
+def _may_refer_to_paths(file: str) -> bool:
+    if file.startswith(("doc/", "docs/")):
+        return False
+    return bool(_CONFIG_OR_SCRIPT.fullmatch(file)) or is_renderer_code(file)
 
 
 def _read_start(root: Path, path: str) -> str:

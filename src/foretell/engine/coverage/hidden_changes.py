@@ -5,9 +5,9 @@ from collections.abc import Iterable, Mapping
 
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.engine.coverage.sops import describe_recipient_change, find_ciphertext
+from foretell.model.file_formats import is_renderer_code
 from foretell.text.versions import VERSION
 
-_TEMPLATE_SUFFIXES = (".gotmpl", ".jsonnet", ".libsonnet")
 _HELMFILE_KEY = re.compile(r"(?m)^(?:releases|helmDefaults|helmfiles|templates|environments):")
 _VERSION_OR_DIGEST = re.compile(rf"{VERSION.pattern}|sha256:[0-9a-f]{{64}}")
 _AUTOMATION_MARKER = "$imagepolicy"
@@ -43,13 +43,13 @@ def index_encrypted_files(paths: Iterable[str], files: ComparedFiles) -> dict[st
 
 
 def changes_template_logic(path: str, files: ComparedFiles) -> bool:
-    """Return whether more than versions change in a helmfile, in its templates or in Jsonnet.
+    """Return whether more than versions change in a helmfile, its templates, or code like Jsonnet.
 
     Such a file may have branches that a plan doesn't take, and settings that no object shows.
     """
     old_text, new_text = files.read(path)
     is_helmfile = "helmfile" in path and bool(_HELMFILE_KEY.search(f"{old_text}\n{new_text}"))
-    if not (path.endswith(_TEMPLATE_SUFFIXES) or is_helmfile):
+    if not (is_helmfile or path.endswith(".gotmpl") or is_renderer_code(path)):
         return False
     if files.is_truncated(path):
         return True

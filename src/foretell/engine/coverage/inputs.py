@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Protocol, TypeAlias
 
+from foretell.model.file_formats import find_file_format
 from foretell.text.paths import list_parents
 
 
@@ -37,9 +38,6 @@ class ComparedFiles(Protocol):
 
     def is_referenced(self, path: str) -> bool:
         """Return whether a manifest, a script, a link or infrastructure code names a directory."""
-
-    def name_renderer(self, file_name: str) -> str:
-        """Return the renderer for a file name, such as "Jsonnet" for `main.jsonnet`, or ""."""
 
 
 class InputType(StrEnum):
@@ -62,7 +60,7 @@ class InputType(StrEnum):
 
 
 FileType: TypeAlias = InputType | str
-"""An `InputType`, or a name from `ComparedFiles.name_renderer`."""
+"""An `InputType`, or the name of a `FileFormat`."""
 
 INDIRECTLY_READ_TYPES = frozenset(
     {
@@ -119,7 +117,7 @@ def classify_file(path: str, files: ComparedFiles) -> FileType | None:
         nearby_tool = _find_tool_nearby(path, files)
         return nearby_tool if nearby_tool in (InputType.HELM, InputType.KUSTOMIZE) else None
 
-    if input_type := _classify_name(name, files):
+    if input_type := _classify_name(name):
         return input_type
 
     nearby_tool = _find_tool_nearby(path, files)
@@ -224,9 +222,11 @@ _TOOL_FILES = tuple(
 where patterns overlap: `terragrunt.hcl` and `.terraform.lock.hcl` must precede `*.hcl`."""
 
 
-def _classify_name(name: str, files: ComparedFiles) -> FileType | None:
+def _classify_name(name: str) -> FileType | None:
+    if file_format := find_file_format(name):
+        return file_format.name
     tools = (tool for tool, pattern in _TOOL_FILES if pattern.fullmatch(name))
-    return files.name_renderer(name) or next(tools, None)
+    return next(tools, None)
 
 
 def _find_tool_nearby(path: str, files: ComparedFiles) -> FileType | None:
@@ -238,7 +238,7 @@ def _find_tool_nearby(path: str, files: ComparedFiles) -> FileType | None:
         for name in files.list_names(directory):
             if _NO_INPUT_NAME.fullmatch(name):
                 continue  # `README.md.gotmpl` is no sign of a helmfile
-            if tool := _classify_name(name, files):
+            if tool := _classify_name(name):
                 return tool
     return None
 

@@ -19,7 +19,8 @@ from foretell.kubernetes.sources.specs import GitPath
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 
-_EXTENSIONS = (".yaml", ".yml", ".json", ".jsonnet")
+MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
+"""The files that Argo CD reads from a directory. Flux reads a subset of them."""
 _SKIP_MARKER = b"+argocd:skip-file-rendering"
 _MANIFEST_KEYS = (b"apiVersion:", b"kind:", b"metadata:")
 _MAY_SPELL_KIND = re.compile(rb"kind|[\\!]")
@@ -62,7 +63,7 @@ def _list_files(reader: RepositoryReader, directory: Path, *, recurse: bool) -> 
         if path.is_dir() and not path.is_symlink():
             if recurse and path.name != ".git":
                 yield from _list_files(reader, path, recurse=True)
-        elif path.name.endswith(_EXTENSIONS) and (
+        elif path.name.endswith(MANIFEST_SUFFIXES) and (
             not path.is_symlink() or reader.find(reader.relative_path(path)).is_file()
         ):
             yield path

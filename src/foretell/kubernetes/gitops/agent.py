@@ -31,7 +31,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, S
 from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.renderers import RENDERERS
+from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
@@ -73,7 +73,7 @@ class SourceAgent(KubernetesAgent[C]):
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self.shared = SharedRenderState(RENDERERS)
+        self.shared = SharedRenderState(list_renderers())
         self._finders = MemoryCache(_MAX_FINDERS)
 
     @abstractmethod

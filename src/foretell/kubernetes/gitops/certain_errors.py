@@ -13,11 +13,11 @@ from foretell.errors import ForetellError, MissingPath
 from foretell.kubernetes.gitops.pairs import SourcePair
 from foretell.kubernetes.gitops.uses import list_source_paths
 from foretell.kubernetes.helm.render import ChartError
+from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.problems import FluxCheck, MissingValue, RaisedError, RenderProblem
 
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 """Matches a variable in an error message, or Go's error for one where a number is expected."""
-_MISSING_JSONNET_VARIABLE = re.compile(r"undefined external variable|missing argument", re.I)
 
 
 def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:
@@ -28,7 +28,7 @@ def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_source
     """
     if isinstance(problem.cause, MissingValue | FluxCheck) or not problem.is_error:
         return False
-    if _VARIABLE.search(problem.message) or _MISSING_JSONNET_VARIABLE.search(problem.message):
+    if _mentions_variable(problem.message):
         return False
 
     error = problem.cause.error if isinstance(problem.cause, RaisedError) else None
@@ -38,6 +38,11 @@ def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_source
     if isinstance(error, ChartError):
         return error.failure.is_syntax_error
     return not (isinstance(error, MissingPath) and error.is_ignored)
+
+
+def _mentions_variable(message: str) -> bool:
+    patterns = [_VARIABLE, *(renderer.missing_input_pattern for renderer in list_file_renderers())]
+    return any(pattern.search(message) for pattern in patterns if pattern)
 
 
 def _may_fit_other_revision(error: ForetellError | None, pair: SourcePair) -> bool:

@@ -78,7 +78,7 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         )
         file_renderer = find_file_renderer(path)
         if (config.helm or file_renderer) and (overrides or config.exclude):
-            tool = file_renderer.name if file_renderer else "`helm`"
+            tool = file_renderer.file_format.name if file_renderer else "`helm`"
             raise AgentRejected(f"{tool} can't be combined with exclude, images or kustomization")
         if file_renderer:
             source = file_renderer.make_source(GitPath(path))

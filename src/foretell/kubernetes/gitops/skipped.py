@@ -16,6 +16,7 @@ from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import TokenIndex, read_input
+from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
@@ -41,7 +42,6 @@ _VALUE = rb"""["']?: *+["']?(?:([\w-]++)(?![{$(]|\.\w)|(?=[\w-]*+(?:\{\{|[$*&!>|
 """Captures `shop` in `: "shop"`, and nothing in `: {{ .Values.team }}`, `: a-${B}` or `: &a b`."""
 _NAMESPACE_FIELD = re.compile(rb"amespace(?:Override)?" + _VALUE + rb"|metadata[./]namespace")
 _KIND_FIELD = re.compile(rb"\bkind" + _VALUE)
-_JSONNET = re.compile(rb"(?m)^(?:local \w++ ?[=(]|function ?\()")
 _OWN_NAMESPACE = re.compile(rb"""amespace: *+["']?\{\{-? *+\$?\.Release\.Namespace[^{}\n]*+\}\}""")
 _REFERENCE_KEY = rb"(?:\w{1,40}Refs?|dependsOn|subjects)"
 _REFERENCE = re.compile(
@@ -121,7 +121,8 @@ def _find_namespaces(text: bytes) -> frozenset[str]:
     """Return the namespaces that a text puts objects into. One in a reference doesn't count."""
     if b"amespace" not in text:
         return frozenset()
-    if _JSONNET.search(text):
+    code_patterns = (renderer.code_pattern for renderer in list_file_renderers())
+    if any(pattern.search(text) for pattern in code_patterns if pattern):
         return frozenset([_COMPUTED])
     text = _OWN_NAMESPACE.sub(b"", _REFERENCE.sub(b"", text))
     return frozenset(name.decode() for name in _NAMESPACE_FIELD.findall(text))

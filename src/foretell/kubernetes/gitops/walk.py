@@ -14,6 +14,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
 from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
@@ -803,7 +804,7 @@ def _add_files(pair: SourcePair, inputs: Sequence[Inputs], changes: Changes) -> 
 def _list_reachable_files(inputs: Inputs, files: Iterable[str]) -> Iterator[RenderProblem]:
     """Yield a render problem for each of the files that a source with these inputs would deploy."""
     for path in sorted(files):
-        is_manifest = path.endswith((".yaml", ".yml", ".json", ".jsonnet"))
+        is_manifest = path.endswith(MANIFEST_SUFFIXES)
         is_searched = any(
             directory and directory in inputs.searched for directory in list_parents(path)
         )

@@ -22,9 +22,9 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
     """Renders a Jsonnet file or a Tanka environment."""
 
     source_type = JsonnetSource
-    name = "Jsonnet"
-    file_names = re.compile(r".*\.(?:jsonnet|libsonnet)|jsonnetfile(?:\.lock)?\.json")
     agent_type = "jsonnet"
+    code_pattern = re.compile(rb"(?m)^(?:local \w++ ?[=(]|function ?\()")
+    missing_input_pattern = re.compile(r"undefined external variable|missing argument", re.I)
 
     def make_source(self, location: GitPath) -> JsonnetSource:
         return JsonnetSource(location, is_standalone=True)

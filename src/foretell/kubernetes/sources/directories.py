@@ -16,6 +16,7 @@ from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import FluxCheck, ProblemScope, RenderProblem
 from foretell.kubernetes.sources.specs import Directory
+from foretell.model.file_formats import find_file_format
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, join_without_links, safe_join
@@ -210,9 +211,10 @@ class RepositoryReader:
         Records a render problem for Jsonnet and for an unreadable file, because kubectl applies the
         others.
         """
-        if path.suffix == ".jsonnet":
+        file_format = find_file_format(path.name)
+        if file_format and path.suffix == file_format.suffix:
             self.record_problem(
-                RenderProblem(f"{self.relative_path(path)} needs Jsonnet"), path.parent
+                RenderProblem(f"{self.relative_path(path)} needs {file_format.name}"), path.parent
             )
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False

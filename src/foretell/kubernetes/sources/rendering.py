@@ -51,6 +51,7 @@ from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteVersion
+from foretell.model.file_formats import FileFormat
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
@@ -91,13 +92,22 @@ class Renderer(ABC, Generic[S]):
 
 
 class FileRenderer(Renderer[S]):
-    """A renderer that recognizes its source files even if no deployer names them."""
+    """The renderer of a language in `FILE_FORMATS`, whose files discovery finds by their names.
 
-    name: str
-    """What reports call its files."""
-    file_names: re.Pattern[str]
-    """Matches the whole name of each file that is written for it."""
+    Attributes:
+        agent_type: The agent that plans the discovered files.
+        code_pattern: Matches the content of its files. Checks then assume that such a file may
+            define objects in any namespace, instead of searching it for `namespace:`.
+        missing_input_pattern: Matches the errors that a variable from the real deployment could
+            fix. They don't fail the plan of a file whose deployer is unknown.
+    """
+
     agent_type = "manifests"
+    code_pattern: re.Pattern[bytes] | None = None
+    missing_input_pattern: re.Pattern[str] | None = None
+
+    def __init__(self, file_format: FileFormat) -> None:
+        self.file_format = file_format
 
     @abstractmethod
     def make_source(self, location: GitPath) -> S:
@@ -113,10 +123,6 @@ class FileRenderer(Renderer[S]):
     def get_target_path(self, file: str) -> str:
         """Return the `path` in the config of a source's target."""
         return file
-
-    def claims(self, path: str) -> bool:
-        """Return whether a file is written for this renderer."""
-        return bool(self.file_names.fullmatch(posixpath.basename(path)))
 
 
 @dataclass(frozen=True, slots=True)
