@@ -1,5 +1,6 @@
-"""Jsonnet: evaluate a file of an Argo CD source, or a Tanka environment.
+"""Evaluate a Jsonnet file of an Argo CD source, or a Tanka environment.
 
-Start reading at `renderer.py`, which the rest of Foretell calls. `tanka.py` adds Tanka's
-conventions, and `child.py` evaluates the code in a child process.
+`program.py` collects the files that the code imports, `render.py` has `child.py` evaluate them in
+a separate process, and `tanka.py` applies Tanka's conventions to the output. `recognize.py` finds
+the entry points for discovery. Start reading at `renderer.py`, which connects these steps.
 """

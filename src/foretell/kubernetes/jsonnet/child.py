@@ -1,7 +1,9 @@
 """The child process that evaluates Jsonnet for `foretell.kubernetes.jsonnet.render`.
 
-It reads a request as JSON from standard input, and writes the program's output. If it fails, it
-exits with one of the statuses below, and writes the reason to standard error.
+A pull request can contain code that never ends or that fills the memory, so it runs in a process
+that can be killed. The process reads the JSON of `render._make_request` from standard input, and
+writes the program's output. If it fails, it exits with one of the statuses below, and writes
+`ERROR_SEPARATOR` and the reason to standard error.
 """
 
 import hashlib
@@ -12,8 +14,15 @@ import sys
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-INVALID_PROGRAM, MISSING_IMPORT, MISSING_LIBRARY = 10, 11, 12
-_TK = b'{env: std.extVar("tanka.dev/environment")}'
+INVALID_PROGRAM = 10
+MISSING_IMPORT = 11
+MISSING_LIBRARY = 12
+"""The package gojsonnet isn't installed. It has no wheel for some platforms."""
+ERROR_SEPARATOR = b"\0"
+"""Separates the reason from the output of `std.trace`, which also goes to standard error."""
+
+_TK_MODULE = b'{env: std.extVar("tanka.dev/environment")}'
+"""The code behind Tanka's built-in `import "tk"`."""
 _GROUP_REFERENCE = re.compile(r"\$(?:\$|\{(\w{1,100})\}|(\w{1,100}))")
 
 
@@ -27,7 +36,9 @@ def main() -> None:
 
     def import_file(directory: str, name: str) -> tuple[str, bytes]:
         if name == "tk" and request["is_standalone"]:
-            return "<tk>", _TK
+            return "<tk>", _TK_MODULE
+
+        # Only the files that `program.py` has resolved inside the checkout can be read.
         path = request["imports"].get(directory.rstrip("/"), {}).get(name)
         if not path:
             # Don't raise: the library reads past the end of an exception's message.
@@ -49,8 +60,7 @@ def main() -> None:
 
 
 def _exit(status: int, reason: str) -> NoReturn:
-    # `std.trace` writes to standard error too.
-    sys.stderr.buffer.write(b"\0" + reason.encode(errors="replace"))
+    sys.stderr.buffer.write(ERROR_SEPARATOR + reason.encode(errors="replace"))
     sys.stderr.flush()
     os._exit(status)
 
@@ -72,14 +82,22 @@ def _format_json(text: str, indent: float) -> str:
 
 
 def _replace_matches(pattern: str, text: str, replacement: str) -> str:
-    """Replace as Go's `Regexp.ReplaceAllString` does, where `$1` and `${name}` are groups."""
+    """Replace as Go's `Regexp.ReplaceAllString` does, where `$1` and `${name}` are groups.
+
+    >>> _replace_matches("v([0-9]+)", "v12", "$1 $$ [$unknown]")
+    '12 $ []'
+    """
 
     def expand(match: re.Match[str]) -> str:
-        groups = {str(number): group for number, group in enumerate((match[0], *match.groups()))}
-        groups |= {**match.groupdict(), "": "$"}
-        return _GROUP_REFERENCE.sub(
-            lambda reference: groups.get(reference[1] or reference[2] or "") or "", replacement
-        )
+        numbered = {str(number): text for number, text in enumerate((match[0], *match.groups()))}
+        groups = numbered | match.groupdict()
+
+        def look_up(reference: re.Match[str]) -> str:
+            if reference[0] == "$$":
+                return "$"
+            return groups.get(reference[1] or reference[2]) or ""
+
+        return _GROUP_REFERENCE.sub(look_up, replacement)
 
     return re.sub(pattern, expand, text, flags=re.ASCII)
 
@@ -100,7 +118,11 @@ _NATIVE_FUNCTIONS: dict[str, tuple[tuple[str, ...], Callable[..., Any]]] = {
     "helmTemplate": (("name", "chart", "opts"), _reject_call),
     "kustomizeBuild": (("path", "opts"), _reject_call),
 }
-"""See "Native Functions" in Tanka's docs."""
+"""The parameter names and the implementation of each function of `std.native`.
+
+Mirrors `Funcs` in pkg/jsonnet/native/funcs.go (Tanka 0.38.0), except that the two functions which
+run other tools fail.
+"""
 
 if __name__ == "__main__":
     main()

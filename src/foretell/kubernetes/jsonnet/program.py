@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.jsonnet import tanka
@@ -22,11 +21,15 @@ from foretell.text.paths import list_parents
 
 _IMPORT = re.compile(
     r"""\bimport(?=(str|bin)?
-        (?> \s | (?:\#|//)[^\n]{0,500}\n | /\*[^*]{0,500}\*/ ){0,200}+
-        (@?) (?: "([^"\n]{1,1000})" | '([^'\n]{1,1000})' ))""",
+        (?> \s | (?:\#|//)[^\n]{0,500}\n | /\*[^*]{0,500}\*/ ){0,200}+  # spaces and comments
+        (@?)                                                            # a verbatim string
+        (?: "([^"\n]{1,1000})" | '([^'\n]{1,1000})' ))""",
     re.VERBOSE,
 )
-"""Also matches in comments and strings, which only adds inputs."""
+"""Matches `import "a.libsonnet"`. The bounds keep the search fast on hostile input.
+
+Mistakes are safe: a match in a comment only adds an input, and a missed import fails the render.
+"""
 _RELATIVE_PATH = re.compile(r"""["'](\.\.?/[^"'\s]{1,1000})["']""")
 
 
@@ -34,50 +37,69 @@ _RELATIVE_PATH = re.compile(r"""["'](\.\.?/[^"'\s]{1,1000})["']""")
 class JsonnetProgram:
     """The input of one evaluation. Paths are relative to `root`.
 
-    `imports` maps a directory and the name in an import to the file. `environment` is the content
-    of Tanka's `spec.json`. With a `missing_import_hint`, the deployer may have more libraries.
+    Attributes:
+        file: The entry point.
+        imports: The file of each import, by the importing directory and the imported name, such
+            as `{"web": {"k.libsonnet": "lib/k.libsonnet"}}`. It's None if no such file exists.
+        variables: The source's variables, and those that Tanka adds.
+        tanka_project: None if Argo CD evaluates the file itself.
+        missing_import_hint: Advice if the real deployment may have libraries that aren't in the
+            checkout. Without it, a missing import is an error in the program.
     """
 
+    source: JsonnetSource
     root: Path
     file: str
-    imports: Mapping[str, Mapping[str, str]]
+    imports: Mapping[str, Mapping[str, str | None]]
     variables: Sequence[JsonnetVariable] = field(repr=False)
-    environment: Mapping[str, Any] | None = None
-    project: str = ""
-    missing_import_hint: str = ""
+    tanka_project: tanka.TankaProject | None
+    missing_import_hint: str | None
 
 
 def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
-    """Return the program of a source, and record its files. Raises AgentRejected."""
+    """Resolve the imports of a source, and record its files in `reads`.
+
+    Raises:
+        AgentRejected: The source's path doesn't exist, or is outside the checkout.
+    """
     reader = RepositoryReader(reads.root, reads=reads)
     file = posixpath.normpath(source.location.path)
     if reader.resolve(reader.root, file).is_dir():
         file = posixpath.normpath(f"{file}/{tanka.MAIN_FILE}")
-    reader.resolve(reader.root, file)
-    libraries, variables = list(source.libraries), list(source.variables)
-    project, environment, missing_import_hint = "", None, ""
-    if source.is_standalone:
-        marked_project = tanka.find_project(reader, file)
-        project = marked_project or ""
-        environment = tanka.read_static_environment(reader, project, file)
-        libraries += tanka.list_libraries(project, file)
-        variables.append(tanka.make_environment_variable(environment))
-        if marked_project is None:
-            missing_import_hint = "If it's in a library, add that directory to `libs`"
-        elif vendor := tanka.find_missing_vendor_directory(reader, project):
-            missing_import_hint = f"Run `jb install`, and commit {vendor}"
+        reader.resolve(reader.root, file)  # raises if it's missing
+
+    libraries = list(source.libraries)
+    variables = list(source.variables)
+    project = tanka.read_project(reader, file) if source.is_standalone else None
+    if project:
+        libraries += project.list_libraries()
+        variables.append(project.make_environment_variable())
+
+    # A variable whose value is code can import files too.
+    variable_code = (variable.value for variable in variables if variable.is_code)
     finder = _ImportFinder(reader, libraries)
-    codes = (variable.value for variable in variables if variable.is_code)
-    finder.follow("\n".join((f"import {json.dumps(file)}", *codes)))
+    finder.follow("\n".join((f"import {json.dumps(file)}", *variable_code)))
+
+    hint = project.missing_import_hint if project else None
     if finder.submodule:
-        missing_import_hint = f"It may be in {finder.submodule}, but submodules aren't read"
+        hint = f"It may be in {finder.submodule}, but submodules aren't read"
     return JsonnetProgram(
-        reads.root, file, finder.imports, variables, environment, project, missing_import_hint
+        source=source,
+        root=reads.root,
+        file=file,
+        imports=finder.imports,
+        variables=variables,
+        tanka_project=project,
+        missing_import_hint=hint,
     )
 
 
 def list_imports(code: str) -> Iterator[tuple[str, bool]]:
-    """Yield the name in each import, and whether the file is imported as code."""
+    """Yield the name in each import, and whether the file is imported as code.
+
+    >>> list(list_imports('(import "a.libsonnet") + {text: importstr "b.txt"}'))
+    [('a.libsonnet', True), ('b.txt', False)]
+    """
     for suffix, verbatim, double_quoted, single_quoted in _IMPORT.findall(code):
         name = double_quoted or single_quoted
         if "\\" in name and not verbatim:
@@ -87,44 +109,53 @@ def list_imports(code: str) -> Iterator[tuple[str, bool]]:
 
 
 class _ImportFinder:
-    """Resolves imports as go-jsonnet does: next to the importing file, then in `libraries`.
+    """Looks for each import next to the importing file, then in the libraries from last to first.
 
-    The last library comes first. `submodule` is a submodule that may have a missing file.
+    Attributes:
+        submodule: A git submodule that may contain a file which wasn't found.
     """
 
     def __init__(self, reader: RepositoryReader, libraries: Sequence[str]) -> None:
-        self._reader, self._libraries = reader, libraries[::-1]
-        self.imports: dict[str, dict[str, str]] = {}
-        self.submodule = ""
+        self._reader = reader
+        self._libraries = libraries
+        self.imports: dict[str, dict[str, str | None]] = {}
+        self.submodule: str | None = None
 
-    def follow(self, code: str) -> None:
-        """Add the imports of code that is at the top of the repository, at any depth."""
-        pending, codes = [("", code)], {}
+    def follow(self, root_code: str) -> None:
+        """Add the direct and indirect imports of code that is at the repository's root."""
+        code_by_file: dict[str, str] = {}
+        pending = [("", root_code)]
         while pending:
             directory, code = pending.pop()
             for name, is_code in list_imports(code):
                 file = self._resolve(directory, name)
-                if file and is_code and file not in codes:
-                    codes[file] = self._reader.read(self._reader.find(file)).decode(
-                        errors="replace"
-                    )
-                    pending.append((posixpath.dirname(file), codes[file]))
-        if any(name in code for code in codes.values() for name in tanka.RENDERING_FUNCTIONS):
-            for file, code in codes.items():
+                if file and is_code and file not in code_by_file:
+                    content = self._reader.read(self._reader.find(file))
+                    code_by_file[file] = content.decode(errors="replace")
+                    pending.append((posixpath.dirname(file), code_by_file[file]))
+
+        # One file can name a chart's path while a library calls `helmTemplate`, so search them all.
+        if any(
+            name in code for code in code_by_file.values() for name in tanka.RENDERING_FUNCTIONS
+        ):
+            for file, code in code_by_file.items():
                 self._record_named_directories(posixpath.dirname(file), code)
 
-    def _resolve(self, directory: str, name: str) -> str:
-        found = self.imports.setdefault(directory, {})
-        if name not in found:
-            bases = (directory, *self._libraries)
-            paths = (posixpath.normpath(posixpath.join(base, name)) for base in bases)
-            found[name] = next(filter(self._is_file, paths), "")
-        return found[name]
+    def _resolve(self, directory: str, name: str) -> str | None:
+        resolved = self.imports.setdefault(directory, {})
+        if name not in resolved:
+            search_path = (directory, *reversed(self._libraries))
+            candidates = (posixpath.normpath(posixpath.join(base, name)) for base in search_path)
+            resolved[name] = next(filter(self._probe_file, candidates), None)
+        return resolved[name]
 
-    def _is_file(self, path: str) -> bool:
+    def _probe_file(self, path: str) -> bool:
+        """Return whether a file exists. If a submodule may contain it, record that."""
         with suppress(AgentRejected):  # it's outside the repository
             if self._reader.find(path).is_file():
                 return True
+
+            # Git leaves an empty directory for a submodule that isn't checked out.
             parents = map(self._reader.find, list_parents(path))
             nearest = next(filter(Path.is_dir, parents))
             if not any(nearest.iterdir()):

@@ -10,20 +10,21 @@ from foretell.text.paths import find_reachable, join, list_parents
 
 
 def find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set[str]]:
-    """Return the files to evaluate, each with all that it imports.
+    """Return the files to evaluate, each with its direct and indirect imports.
 
     Jsonnet also generates dashboards and pipelines. So a program must be a Tanka environment, or
     have the word `apiVersion` in its files.
     """
     imports = {path: set(_find_imports(files, path)) for path in paths}
     imported = set[str]().union(*imports.values())
+
     programs = {}
     for path in paths:
         is_environment = _is_environment(files, path)
         if is_environment or (path.endswith(".jsonnet") and path not in imported):
-            parts = find_reachable(path, lambda file: imports.get(file, ()))
-            if is_environment or any("apiVersion" in files.read(file) for file in parts):
-                programs[path] = parts - {path}
+            program_files = find_reachable(path, lambda file: imports.get(file, ()))
+            if is_environment or any("apiVersion" in files.read(file) for file in program_files):
+                programs[path] = program_files - {path}
     return programs
 
 

@@ -16,7 +16,6 @@ from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX
 from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
-from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.model.digest import digest
 from foretell.reasons import Reason
@@ -32,37 +31,45 @@ _MAX_ERROR_LENGTH = 1500
 
 async def render_program(
     tools: AgentTools,
-    source: JsonnetSource,
     program: JsonnetProgram,
+    *,
     timeout: timedelta,
-    names: SecretNames,
+    secret_names: SecretNames,
 ) -> RenderResult:
-    """Return the objects of a program. `names` are for masking an error.
+    """Return the objects of a program.
 
-    Raises NotRenderable if it needs something that isn't in the repository, else AgentRejected.
+    Args:
+        secret_names: Identifies the values to mask in an error message.
+
+    Raises:
+        NotRenderable: The program may be valid, but needs something that isn't in the repository.
+        AgentRejected: The program is invalid.
     """
-    request = json.dumps(_make_request(source, program)).encode()
+    request = json.dumps(_make_request(program)).encode()
     completed = await tools.cache.get_or_create(
         digest("jsonnet", request), lambda: _evaluate(request, program.file, timeout)
     )
     if completed.returncode != 0:
-        await tools.isolation.run(_raise_error, completed, source, program, names)
-    documents = await tools.isolation.run(_read_output, completed.stdout, source, program)
-    return RenderResult(documents, values=(source.values,))
+        await tools.isolation.run(_raise_error, completed, program, secret_names)
+
+    documents = await tools.isolation.run(_read_output, completed.stdout, program)
+    return RenderResult(documents, values=(program.source.values,))
 
 
-def _make_request(source: JsonnetSource, program: JsonnetProgram) -> dict[str, Any]:
+def _make_request(program: JsonnetProgram) -> dict[str, Any]:
+    """Return the child's input. The keys of `variables` are keyword arguments of gojsonnet."""
     variables: dict[str, dict[str, str]] = {}
     for variable in program.variables:
-        option = "tla" if variable.is_argument else "ext"
-        option += "_codes" if variable.is_code else "_vars"
-        variables.setdefault(option, {})[variable.name] = variable.value
+        role = "tla" if variable.is_argument else "ext"
+        value_type = "codes" if variable.is_code else "vars"
+        variables.setdefault(f"{role}_{value_type}", {})[variable.name] = variable.value
+
     return {
         "root": str(program.root),
         "file": program.file,
         "imports": program.imports,
         "variables": variables,
-        "is_standalone": source.is_standalone,
+        "is_standalone": program.source.is_standalone,
     }
 
 
@@ -70,6 +77,7 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
+    # -I ignores PYTHON* variables, and keeps the working directory out of the import path.
     argv = [sys.executable, "-I", "-B", "-m", child.__name__]
     try:
         return await run(argv, limits=limits, env=GO_MEMORY_ENV, stdin=request, name="jsonnet")
@@ -78,11 +86,13 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
 
 
 def _raise_error(
-    completed: CompletedProcess, source: JsonnetSource, program: JsonnetProgram, names: SecretNames
+    completed: CompletedProcess, program: JsonnetProgram, secret_names: SecretNames
 ) -> None:
-    """Raise the error for a failed evaluation."""
-    status, file = completed.returncode, program.file
-    reason = completed.stderr.rpartition(b"\0")[2].decode(errors="replace")
+    """Raise the error for a failed evaluation. Run it in the sandbox: it reads the files."""
+    status = completed.returncode
+    file = program.file
+    reason = completed.stderr.rpartition(child.ERROR_SEPARATOR)[2].decode(errors="replace")
+
     if status == child.MISSING_LIBRARY:
         raise ToolUnusable(f"{file} needs the Python package gojsonnet. Install it, which needs Go")
     if status == child.MISSING_IMPORT:
@@ -92,20 +102,26 @@ def _raise_error(
         raise AgentRejected(f"{message}: check the path")
     if status != child.INVALID_PROGRAM:
         raise AgentRejected(f"cannot evaluate {file}: Jsonnet ended with status {status}")
-    if source.is_standalone:
+    if program.source.is_standalone:
         _reject_missing_input(reason, file)
-    files = {path for paths in program.imports.values() for path in paths.values()}
+
+    # The message can quote a secret from a variable or from any imported file.
+    files = {path for paths in program.imports.values() for path in paths.values() if path}
     texts = [read_input(program.root, path).decode(errors="replace") for path in files]
-    message = mask_quoted_secrets(_shorten_error(reason), [source.values, *texts], names)
+    message = mask_quoted_secrets(
+        _shorten_error(reason), [program.source.values, *texts], secret_names
+    )
     raise RendererError(f"cannot evaluate {file}: {message[:_MAX_ERROR_LENGTH]}")
 
 
 def _reject_missing_input(reason: str, file: str) -> None:
-    """Raise NotRenderable if the program may be valid with what its own deployer provides."""
+    """Raise NotRenderable if the program may work with the real variables or with Tanka."""
     if match := _MISSING_VARIABLE.match(reason):
-        key = "extVars" if match[1] else "tlas"
+        external_variable, argument = match.groups()
+        key = "extVars" if external_variable else "tlas"
+        name = external_variable or argument
         raise NotRenderable(
-            f"{file} needs {match[1] or match[2]}. Add it to `{key}` in the agent's config",
+            f"{file} needs {name}. Add it to `{key}` in the agent's config",
             Reason.MISSING_SETTING,
         )
     if reason.startswith("RUNTIME ERROR: failed to execute native callback"):
@@ -116,7 +132,13 @@ def _reject_missing_input(reason: str, file: str) -> None:
 
 
 def _shorten_error(reason: str) -> str:
-    """Return Jsonnet's message and its position, without the stack and without quoted code."""
+    r"""Return Jsonnet's message and its position, without the stack and without quoted code.
+
+    >>> _shorten_error("RUNTIME ERROR: no port\n\tweb.jsonnet:3:9-24\tobject <anonymous>")
+    'no port (at web.jsonnet:3:9-24)'
+    >>> _shorten_error('web.jsonnet:1:5-11 Unexpected: "hunter2"\n\n{a: hunter2}')
+    'web.jsonnet:1:5-11 Unexpected: …'
+    """
     if not reason.startswith("RUNTIME ERROR: "):
         return _QUOTED_TOKEN.sub("…", reason.partition("\n")[0])
     message = reason.removeprefix("RUNTIME ERROR: ").partition("\n\t")[0]
@@ -124,26 +146,23 @@ def _shorten_error(reason: str) -> str:
 
 
 def _find_position(reason: str) -> str:
-    return reason.partition("\n\t")[2].partition("\t")[0]
+    stack_trace = reason.partition("\n\t")[2]
+    return stack_trace.partition("\t")[0]
 
 
-def _read_output(
-    output: bytes, source: JsonnetSource, program: JsonnetProgram
-) -> tuple[YamlDocument, ...]:
-    return tuple(
-        # Without `value`, the text is checked like that of any other manifest.
-        replace(YamlDocument.from_object(value, program.file), value=None, cluster=cluster)
-        for cluster, value in _list_objects(json.loads(output), source, program)
-    )
+def _read_output(output: bytes, program: JsonnetProgram) -> tuple[YamlDocument, ...]:
+    documents = []
+    for manifest, cluster in _list_objects(json.loads(output), program):
+        document = YamlDocument.from_object(manifest, program.file)
+        # Drop the parsed value, so that the text is validated like that of any other manifest.
+        documents.append(replace(document, value=None, cluster=cluster))
+    return tuple(documents)
 
 
-def _list_objects(
-    output: Any, source: JsonnetSource, program: JsonnetProgram
-) -> Iterator[tuple[str, Any]]:
-    if source.is_standalone:
-        return tanka.list_objects(
-            output, program.environment, program.project, program.file, source.environment
-        )
-    # Argo CD takes one object, or a list of them.
-    items = output if isinstance(output, list) else [output]
-    return (("", item) for item in items if item is not None)
+def _list_objects(output: Any, program: JsonnetProgram) -> Iterator[tanka.JsonnetObject]:
+    if program.tanka_project:
+        return tanka.list_objects(output, program.tanka_project, program.source.environment)
+
+    # `findManifests` (Argo CD 3.5.13) accepts one object or a list, but no nested maps.
+    manifests = output if isinstance(output, list) else [output]
+    return (tanka.JsonnetObject(manifest) for manifest in manifests if manifest is not None)

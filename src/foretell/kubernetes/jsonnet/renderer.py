@@ -37,11 +37,16 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
         return directory if name == MAIN_FILE else file
 
     async def find_inputs(self, inspector: SourceInspector, source: JsonnetSource) -> Inputs:
-        return (await inspector.record(prepare_program, source))[0]
+        inputs, _ = await inspector.record(prepare_program, source)
+        return inputs
 
     async def render(self, context: RenderContext, source: JsonnetSource) -> RenderResult:
         reads = Reads((await context.check_out(source.location)).resolve())
         program = await context.tools.isolation.run(prepare_program, reads, source)
-        names, timeout = get_name_patterns(context.compare), context.config.timeout
         async with context.shared_state.tool_semaphore:
-            return await render_program(context.tools, source, program, timeout, names)
+            return await render_program(
+                context.tools,
+                program,
+                timeout=context.config.timeout,
+                secret_names=get_name_patterns(context.compare),
+            )

@@ -17,10 +17,13 @@ class JsonnetVariable:
 
 @dataclass(frozen=True, slots=True)
 class JsonnetSource:
-    """A Jsonnet file. `libraries` are directories to import from, of which later ones win.
+    """A Jsonnet file, and the options to evaluate it with.
 
-    If Argo CD doesn't evaluate it, it `is_standalone` and follows the conventions of Tanka. Then
-    `location` can be a directory, and `environment` can name one of its inline environments.
+    Attributes:
+        location: The file. For a standalone source, it can be the directory of a `main.jsonnet`.
+        libraries: The directories to import from. Later ones take precedence.
+        is_standalone: Follow Tanka's conventions, because Argo CD doesn't evaluate the file itself.
+        environment: The name of one inline Tanka environment, or "" for all of them.
     """
 
     location: GitPath

@@ -1,10 +1,23 @@
-"""The conventions of Tanka: see "Directory structure" and "Inline environments" in its docs."""
+"""Apply Tanka's conventions to a Jsonnet program.
+
+    jsonnetfile.json            marks the project's directory
+    lib/, vendor/               libraries
+    environments/prod/
+        main.jsonnet            the entry point
+        spec.json               a static environment
+
+An *environment* sets the cluster, the default namespace and common labels. It's either *static*,
+in `spec.json`, or *inline*: the program outputs Environment objects with the manifests in `data`.
+
+The upstream functions named below are those of Tanka 0.38.0.
+"""
 
 import json
 import posixpath
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.jsonnet.source import JsonnetVariable
@@ -17,92 +30,146 @@ from foretell.text.paths import list_parents
 MAIN_FILE = "main.jsonnet"
 PROJECT_FILES = ("tkrc.yaml", "jsonnetfile.json")
 RENDERING_FUNCTIONS = ("helmTemplate", "kustomizeBuild")
-"""The native functions that run other programs. Foretell doesn't have them."""
+"""The native functions that run other tools. Foretell doesn't support them."""
 _API_VERSION = "tanka.dev/v1alpha1"
 _ENVIRONMENT = "tanka.dev/environment"
 """The name of both an external variable and a label."""
+_DEFAULT_LABEL_FIELDS = (".metadata.name", ".metadata.namespace")
+_LABEL_LENGTH = 48
 
 
-def find_project(reader: RepositoryReader, file: str) -> str | None:
-    """Return the directory with `lib` and `vendor`, or None if no project file marks it."""
+class JsonnetObject(NamedTuple):
+    """An object in a program's output. `cluster` is "" unless its environment names one."""
+
+    manifest: Mapping[str, Any]
+    cluster: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TankaProject:
+    """The project around one entry point. Paths are relative to the repository, whose root is "".
+
+    Attributes:
+        missing_import_hint: Advice if some of the project's libraries may not be in git.
+    """
+
+    directory: str
+    entry_point: str
+    static_environment: Mapping[str, Any] | None
+    missing_import_hint: str | None
+
+    def list_libraries(self) -> list[str]:
+        """Return the directories to import from. Later ones win. Mirrors `jpath.Resolve`."""
+        environment_directory = posixpath.dirname(self.entry_point)
+        return [
+            posixpath.join(self.directory, "vendor"),
+            posixpath.join(environment_directory, "vendor"),
+            posixpath.join(self.directory, "lib"),
+            environment_directory,
+        ]
+
+    def make_environment_variable(self) -> JsonnetVariable:
+        """Return the variable behind `(import "tk").env`."""
+        environment = self.static_environment
+        code = json.dumps(environment) if environment else "error 'tk.env needs a spec.json'"
+        return JsonnetVariable(_ENVIRONMENT, code, is_code=True)
+
+
+def read_project(reader: RepositoryReader, entry_point: str) -> TankaProject:
+    """Return a file's project. Without a project file, that is the whole repository."""
+    directory = _find_project_directory(reader, entry_point)
+    hint: str | None
+    if directory is None:
+        directory = ""
+        hint = "If it's in a library, add that directory to `libs`"
+    else:
+        hint = _suggest_vendoring(reader, directory)
+
+    environment = _read_static_environment(reader, directory, entry_point)
+    return TankaProject(directory, entry_point, environment, hint)
+
+
+def list_objects(output: Any, project: TankaProject, name: str) -> Iterator[JsonnetObject]:
+    """Yield the objects in a program's JSON output, with their environments applied.
+
+    Args:
+        name: The inline environment to select, or "" for all of them.
+    """
+    file = project.entry_point
+    objects = list(_find_objects(output, "the output"))
+    inline = [obj for obj in objects if obj["apiVersion"] == _API_VERSION]
+    if project.static_environment and inline:
+        raise AgentRejected(f"{file} has both a spec.json and an inline environment: remove one")
+
+    if name:
+        inline = [obj for obj in inline if get_dotted(obj, "metadata.name") == name]
+        if not inline:
+            raise AgentRejected(f"{file} has no inline environment {name}: check `environment`")
+
+    if project.static_environment:
+        yield from _apply_environment(Fields(project.static_environment), objects)
+    elif inline:
+        for definition in inline:
+            yield from _list_inline_objects(definition, project)
+    else:
+        yield from map(JsonnetObject, objects)
+
+
+def _find_project_directory(reader: RepositoryReader, entry_point: str) -> str | None:
+    """Mirrors `jpath.FindRoot`: any `tkrc.yaml` wins over a nearer `jsonnetfile.json`."""
     for name in PROJECT_FILES:
-        for directory in list_parents(file):
+        for directory in list_parents(entry_point):
             if reader.find(posixpath.join(directory, name)).is_file():
                 return directory
     return None
 
 
-def list_libraries(project: str, file: str) -> list[str]:
-    """Return the directories to import from. Later ones win."""
-    directory, join = posixpath.dirname(file), posixpath.join
-    return [join(project, "vendor"), join(directory, "vendor"), join(project, "lib"), directory]
+def _suggest_vendoring(reader: RepositoryReader, project: str) -> str | None:
+    """Return advice if the project uses jsonnet-bundler, but its libraries aren't committed."""
+    dependency_list = reader.find(posixpath.join(project, "jsonnetfile.json"))
+    reader.find(posixpath.join(project, "jsonnetfile.lock.json"))  # records it as an input
 
-
-def find_missing_vendor_directory(reader: RepositoryReader, project: str) -> str:
-    """Return the project's `vendor` directory if jsonnet-bundler has yet to install it, or ""."""
-    files = [
-        reader.find(posixpath.join(project, name))
-        for name in ("jsonnetfile.json", "jsonnetfile.lock.json")
-    ]
     vendor = posixpath.join(project, "vendor")
-    return vendor if files[0].is_file() and not reader.find(vendor).is_dir() else ""
+    if dependency_list.is_file() and not reader.find(vendor).is_dir():
+        return f"Run `jb install`, and commit {vendor}"
+    return None
 
 
-def read_static_environment(
-    reader: RepositoryReader, project: str, file: str
+def _read_static_environment(
+    reader: RepositoryReader, project: str, entry_point: str
 ) -> dict[str, Any] | None:
-    """Return the Environment in the `spec.json` next to a file, or None if there is none."""
-    directory = posixpath.dirname(file)
+    directory = posixpath.dirname(entry_point)
     path = reader.find(posixpath.join(directory, "spec.json"))
     if not path.is_file():
         return None
+
     fields = Fields.parse(reader.read(path), reader.relative_path(path))
     name = posixpath.relpath(directory or ".", project or ".")
-    return _complete({**fields.value, "data": None}, project, file, name=name)
+    return _add_defaults(fields.value, project, entry_point, name=name)
 
 
-def _complete(
-    environment: Mapping[str, Any], project: str, file: str, **metadata: str
+def _list_inline_objects(
+    definition: Mapping[str, Any], project: TankaProject
+) -> Iterator[JsonnetObject]:
+    environment = Fields(_add_defaults(definition, project.directory, project.entry_point))
+    objects = list(_find_objects(definition.get("data"), "data"))
+    for manifest, cluster in _apply_environment(environment, objects):
+        # Without a cluster, the name keeps equal objects of two environments apart.
+        yield JsonnetObject(manifest, cluster or environment.get_map("metadata").get_str("name"))
+
+
+def _add_defaults(
+    environment: Mapping[str, Any], project: str, entry_point: str, **metadata: str
 ) -> dict[str, Any]:
-    """Add the fields that Tanka fills in."""
+    """Return an Environment without its `data`, and with the fields that Tanka fills in."""
     defaults = {"apiVersion": _API_VERSION, "kind": "Environment", "spec": {"namespace": "default"}}
-    metadata["namespace"] = posixpath.relpath(file, project or ".")
-    return merge_config(defaults, environment, {"metadata": metadata})
-
-
-def make_environment_variable(environment: Mapping[str, Any] | None) -> JsonnetVariable:
-    """Return the variable behind `(import "tk").env`."""
-    code = json.dumps(environment) if environment else "error 'tk.env needs a spec.json'"
-    return JsonnetVariable(_ENVIRONMENT, code, is_code=True)
-
-
-def list_objects(
-    output: Any, static: Mapping[str, Any] | None, project: str, file: str, name: str
-) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Yield each object in a program's output, after the name of its cluster or "".
-
-    `static` is the Environment of `spec.json`. `name` selects one of several inline environments.
-    """
-    objects = list(_find_objects(output, "the output"))
-    inline = [item for item in objects if item["apiVersion"] == _API_VERSION]
-    if static and inline:
-        raise AgentRejected(f"{file} has both a spec.json and an inline environment: remove one")
-    selected = [item for item in inline if name in ("", get_dotted(item, "metadata.name"))]
-    if name and not selected:
-        raise AgentRejected(f"{file} has no inline environment {name}: check `environment`")
-    if static:
-        yield from _apply_environment(Fields(static), objects)
-    elif not inline:
-        yield from (("", item) for item in objects)
-    for item in selected:
-        environment = Fields(_complete({**item, "data": None}, project, file))
-        data = list(_find_objects(item.get("data"), "data"))
-        for cluster, value in _apply_environment(environment, data):
-            yield cluster or environment.get_map("metadata").get_str("name"), value
+    # This is no Kubernetes namespace: Tanka stores the entry point's path in that field.
+    metadata["namespace"] = posixpath.relpath(entry_point, project or ".")
+    return merge_config(defaults, {**environment, "data": None}, {"metadata": metadata})
 
 
 def _find_objects(value: Any, path: str) -> Iterator[Mapping[str, Any]]:
-    """Yield the Kubernetes objects in nested maps and lists."""
+    """Yield the Kubernetes objects in nested maps and lists. `path` is for error messages."""
     match value:
         case {"apiVersion": str(), "kind": str(), "items": list(items)}:
             yield from _find_objects(items, f"{path}.items")
@@ -122,22 +189,26 @@ def _find_objects(value: Any, path: str) -> Iterator[Mapping[str, Any]]:
 
 def _apply_environment(
     environment: Fields, objects: list[Mapping[str, Any]]
-) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Add the namespace, labels and annotations of an Environment, and yield as `list_objects`."""
+) -> Iterator[JsonnetObject]:
+    """Add an Environment's namespace, labels and annotations. Mirrors `process.Process`."""
     spec = environment.get_map("spec")
-    cluster = spec.get_str("apiServer").removeprefix("https://")
-    cluster = cluster or ",".join(spec.get_strs("contextNames"))
+    server = spec.get_str("apiServer").removeprefix("https://")
+    cluster = server or ",".join(spec.get_strs("contextNames"))
+
     defaults = spec.get_map("resourceDefaults").pick("labels", "annotations")
     injected = {}
     if spec.get_bool("injectLabels"):
-        paths = spec.get_strs("tankaEnvLabelFromFields") or [
-            ".metadata.name",
-            ".metadata.namespace",
-        ]
-        text = ":".join(str(get_dotted(environment.value, path.lstrip("."))) for path in paths)
-        injected["labels"] = {_ENVIRONMENT: sha256(text.encode()).hexdigest()[:48]}
-    for item in objects:
-        own = Fields(item).get_map("metadata")
-        namespace = {"namespace": own.get_str("namespace") or spec.get_str("namespace")}
-        metadata = merge_config(defaults, own.value, namespace, injected)
-        yield cluster, {**item, "metadata": metadata}
+        injected["labels"] = {_ENVIRONMENT: _make_environment_label(environment)}
+
+    for obj in objects:
+        metadata = Fields(obj).get_map("metadata")
+        namespace = metadata.get_str("namespace") or spec.get_str("namespace")
+        merged = merge_config(defaults, metadata.value, {"namespace": namespace}, injected)
+        yield JsonnetObject({**obj, "metadata": merged}, cluster)
+
+
+def _make_environment_label(environment: Fields) -> str:
+    """Mirrors `Environment.NameLabel`."""
+    paths = environment.get_map("spec").get_strs("tankaEnvLabelFromFields") or _DEFAULT_LABEL_FIELDS
+    text = ":".join(str(get_dotted(environment.value, path.lstrip("."))) for path in paths)
+    return sha256(text.encode()).hexdigest()[:_LABEL_LENGTH]
