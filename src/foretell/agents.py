@@ -5,13 +5,10 @@ from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, MachineFailure
 from foretell.inventory.validation import STRICT
-from foretell.kubernetes.agent import (
-    ConfiguredSide,
-    DiffConfig,
-    ManifestAgent,
-    Manifests,
-    compare_manifests,
-)
+from foretell.kubernetes.agent.base import ManifestAgent
+from foretell.kubernetes.agent.compare import compare_manifests
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
+from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Diagnostic

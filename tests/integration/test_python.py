@@ -11,7 +11,7 @@ import pytest
 import foretell
 from foretell.cli.app import run
 from foretell.errors import ForetellError
-from foretell.kubernetes.agent import KubernetesAgent
+from foretell.kubernetes.agent.base import KubernetesAgent
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop, make_shop, validate_plan_output
 from tests.support.kubernetes.gitops import CANARY, manifest

@@ -18,7 +18,8 @@ from foretell.cli.progress import ProgressCallback
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import open_runner
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.kubernetes.agent import MANIFEST, KubernetesAgent
+from foretell.kubernetes.agent.base import KubernetesAgent
+from foretell.kubernetes.agent.manifests import MANIFEST
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.model.context import DispatchContext
 from foretell.model.plan import PlanRequest

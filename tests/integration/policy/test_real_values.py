@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from foretell.engine.store.queue import Step
-from foretell.kubernetes.agent import DiffConfig, Manifests, compare_renders
+from foretell.kubernetes.agent.compare import compare_renders
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
 from foretell.model.inventory import CompareSettings, Policy, PolicyRule

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected, MachineFailure
-from foretell.kubernetes.agent import TARGET_ADDED_NOTE
+from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent

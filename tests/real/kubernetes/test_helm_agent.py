@@ -14,7 +14,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
-from foretell.kubernetes.agent import UNKNOWN_CURRENT_NOTE
+from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.change import Action
 from foretell.model.context import Checkout

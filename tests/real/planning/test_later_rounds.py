@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.plans.repository_plan import FirstRound
 from foretell.engine.steps import conclude
 from foretell.errors import MachineFailure, Unavailable
-from foretell.kubernetes.agent import KubernetesAgent
+from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.model.context import DispatchContext
 from foretell.planning.server import PullRequestSteps
 from tests.support.canary import assert_absent

@@ -10,13 +10,8 @@ from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
-from foretell.kubernetes.agent import (
-    CURRENT_ERROR_PREFIX,
-    UNAFFECTED,
-    ConfiguredSide,
-    ConfiguredSides,
-    KubernetesAgent,
-)
+from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
+from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.compare import ApplicationComparer, ComparedTarget
 from foretell.kubernetes.gitops.diagnostics import TargetChange, find_diagnostics

@@ -10,7 +10,9 @@ from itertools import filterfalse
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.kubernetes.agent import UNAFFECTED, DiffConfig, Manifests, compare_target
+from foretell.kubernetes.agent.base import UNAFFECTED
+from foretell.kubernetes.agent.compare import compare_target
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.effects import find_scope

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from foretell.kubernetes.agent import Manifests
+from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings

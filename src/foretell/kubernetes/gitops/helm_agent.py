@@ -12,11 +12,8 @@ from functools import partial
 
 from foretell.engine.agent.errors import RendererError, mask_errors
 from foretell.errors import AgentRejected
-from foretell.kubernetes.agent import (
-    CURRENT_ERROR_PREFIX,
-    ConfiguredSide,
-    ConfiguredSides,
-)
+from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
+from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs

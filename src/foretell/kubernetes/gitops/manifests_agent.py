@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.agent import ConfiguredSide, ConfiguredSides
+from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource

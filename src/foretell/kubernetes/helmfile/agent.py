@@ -15,7 +15,7 @@ from pydantic import field_validator
 
 from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.agent import ConfiguredSides
+from foretell.kubernetes.agent.sides import ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent

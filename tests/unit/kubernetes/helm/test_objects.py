@@ -6,7 +6,8 @@ from dataclasses import replace
 import pytest
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.agent import DiffConfig, Manifests, compare_target
+from foretell.kubernetes.agent.compare import compare_target
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.model.change import Impact
 from foretell.model.result import Done, KindResult

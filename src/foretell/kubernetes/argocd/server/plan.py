@@ -8,7 +8,8 @@ from dataclasses import replace
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.agent import DiffConfig, ManifestDiff, compare_manifests
+from foretell.kubernetes.agent.compare import compare_manifests
+from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff
 from foretell.kubernetes.argocd.application import has_cascade_finalizer
 from foretell.kubernetes.argocd.deployer import make_application_rules
 from foretell.kubernetes.argocd.server.application_diff import (

@@ -12,7 +12,7 @@ from typing import Any
 from prometheus_client import Counter as Metric
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
-from foretell.kubernetes.agent import Manifests
+from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import (
     Application,
     ArgoCD,

@@ -1,0 +1,227 @@
+"""The base classes of the agents (plug-ins) that plan Kubernetes objects.
+
+An agent plans one target, such as `web` on `prod-eu`, by comparing two *sides*: the current one
+(the base revision, or the deployed version) and the proposed one. Choose a base class by how much
+control the agent needs:
+
+- `ManifestAgent` does everything except rendering. See docs/guides/python.md.
+- `KubernetesAgent` only resolves configs and handles errors. `gitops/` extends it to follow Flux
+  and Argo CD objects.
+- An agent with its own order of steps, like `argo-cd`, calls `compare_manifests` directly.
+"""
+
+from abc import abstractmethod
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Generic, TypeVar
+
+from pydantic import BaseModel
+
+from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.errors import limit_attempts, mask_errors, reject_unreachable_hosts
+from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.engine.agent.repository import fetch_revisions
+from foretell.errors import AgentRejected, AmbiguousYaml
+from foretell.inventory.validation import FieldError
+from foretell.kubernetes.agent.compare import compare_target
+from foretell.kubernetes.agent.manifests import (
+    MANIFEST,
+    UNKNOWN_CURRENT_HINT,
+    DiffConfig,
+    Manifests,
+)
+from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
+from foretell.model.context import DispatchContext, Side
+from foretell.model.diagnostic import (
+    Diagnostic,
+    describe_diagnostics,
+    diagnose_no_changes,
+    is_unknown,
+)
+from foretell.model.plan import JsonObject
+from foretell.model.result import (
+    Done,
+    KindResult,
+    Outcome,
+)
+from foretell.reasons import Reason
+from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.clock import PhaseTimer
+from foretell.system.memory_cache import MemoryCache, await_both_sides
+
+C = TypeVar("C", bound=BaseModel)
+
+CURRENT_ERROR_PREFIX = "the current side: "
+_MAX_SHARED_DIFF_BYTES = 8 * 1024**2
+UNAFFECTED = Done(
+    (KindResult(MANIFEST, "", "", has_changes=False),), is_affected=False, changed_files=()
+)
+"""The outcome for a target whose inputs are proven to be unchanged."""
+
+
+class KubernetesAgent(Agent, Generic[C]):
+    """Resolves an agent's config, masks its secrets in errors, and limits retries.
+
+    A subclass sets `type`, `config_reader` and `subject`, and implements `diff_sides`.
+
+    Attributes:
+        subject: Names the source in messages, as in "the chart renders no objects".
+        unknown_current_hint: Advice for the warning that the deployed version is unknown.
+        shares_results: Reuse a result for all targets of a plan whose configs and versions are
+            equal, unless the config reads live state. Set it only if the agent never reads a side's
+            resource or environment, because the cache key doesn't cover them.
+    """
+
+    config_reader: ConfigReader[C]
+    subject: str
+    unknown_current_hint = UNKNOWN_CURRENT_HINT
+    shares_results = False
+
+    def __init__(self, tools: AgentTools) -> None:
+        self.tools = tools
+        self.connection_keys = self.config_reader.connection_keys
+        self.checkouts = CheckoutProvider(tools.settings)
+        self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
+
+    @abstractmethod
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
+        """Render and compare both sides. Raises AgentRejected or AgentUnavailable."""
+
+    def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
+        """Return the errors in a config whose templates aren't rendered yet."""
+        return self.config_reader.find_errors(config, partial=partial)
+
+    async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        """Render and compare both sides in one call."""
+        is_local = self.tools.settings.is_local
+        with (
+            limit_attempts(context.attempt, is_local=is_local),
+            reject_unreachable_hosts(is_local),
+        ):
+            with mask_errors():
+                context = await fetch_revisions(context, self.checkouts, self.tools)
+            return await self._plan(context)
+
+    async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
+        phases = PhaseTimer(self.tools.clock)
+        phases.begin("config")
+        proposed = await self._resolve_config(context.proposed, context, error_prefix="")
+        current = await self._resolve_config(context.current, context, CURRENT_ERROR_PREFIX)
+        return ConfiguredSides(current, proposed, context, phases)
+
+    async def _plan(self, context: DispatchContext) -> Done:
+        sides = await self._configure_sides(context)
+
+        sides.phases.begin("render")
+        configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
+        if self.shares_results and not any(map(self.reads_live_state, configs)):
+            diff = await self._diffs.get_or_create(sides.digest(), lambda: self._try_diff(sides))
+        else:
+            diff = await self._try_diff(sides)
+        return replace(_apply_diagnostics(diff), phases=sides.phases.list_phases())
+
+    async def _try_diff(self, sides: ConfiguredSides[C]) -> Done:
+        """Call `diff_sides`. Ambiguous YAML may still deploy, so report it as Unknown."""
+        try:
+            with mask_errors(sides.placeholders):
+                return await self.diff_sides(sides)
+        except AgentRejected as error:
+            if error.reason != AmbiguousYaml.reason:
+                raise
+            unknown = KindResult(MANIFEST, "", "", has_changes=None)
+            return Done((unknown,), diagnostics=(Diagnostic(Reason.MALFORMED_YAML, error.message),))
+
+    async def _resolve_config(
+        self, side: Side | None, context: DispatchContext, error_prefix: str
+    ) -> ConfiguredSide[C] | None:
+        if side is None:
+            return None
+        with mask_errors(prefix=error_prefix):
+            resolved = await self.config_reader.resolve(side, self.tools, context.workspace_id)
+            config = self.config_reader.read(resolved.value)
+        return ConfiguredSide(config, side, context, resolved.secrets, resolved.placeholders)
+
+
+class ManifestAgent(KubernetesAgent[C]):
+    """An agent that renders each side as a stream of manifests. A subclass implements `render`."""
+
+    @abstractmethod
+    async def render(self, side: ConfiguredSide[C]) -> Manifests:
+        """Render one side. Many targets may call this concurrently with the same config.
+
+        Raises AgentRejected if trying again doesn't help, else AgentUnavailable.
+        """
+
+    async def read_deployed(self, side: ConfiguredSide[C]) -> Manifests | None:
+        """Return the target's live manifests, or None if unknown. `side` is the proposed side.
+
+        Called only if no current version is recorded and no base revision is given.
+        """
+        return None
+
+    async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
+        """Render both sides, and compare them."""
+        with mask_errors(sides.connection_secrets):
+            current, proposed = await await_both_sides(
+                self._render_current(sides.current, sides.proposed),
+                self._render_proposed(sides.proposed),
+            )
+        sides.phases.begin("compare")
+        return await self.compare_sides(current, proposed, sides.context, sides.placeholders)
+
+    async def compare_sides(
+        self,
+        current: Manifests | None,
+        proposed: Manifests | None,
+        context: DispatchContext,
+        placeholders: frozenset[str],
+    ) -> Done:
+        """Compare both sides. Override it to add other kinds of results.
+
+        `placeholders` are the strings that the renderer got in place of secrets.
+        """
+        diff_config = DiffConfig(
+            context.compare,
+            placeholders,
+            self.subject,
+            unknown_current_hint=self.unknown_current_hint,
+        )
+        return await compare_target(self.tools, current, proposed, diff_config, context)
+
+    async def _render_current(
+        self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None
+    ) -> Manifests | None:
+        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            if current is not None:
+                return await self.render(current)
+            return None if proposed is None else await self.read_deployed(proposed)
+
+    async def _render_proposed(self, proposed: ConfiguredSide[C] | None) -> Manifests | None:
+        return None if proposed is None else await self.render(proposed)
+
+
+def _apply_diagnostics(done: Done) -> Done:
+    """Adjust the verdict of an outcome, and of each application in it, to its diagnostics.
+
+    A diagnostic is something that the plan couldn't determine. If it may hide a change, "No
+    changes" becomes Unknown (None). If it's an error that the change causes, the target fails.
+    """
+    object_diff, *other_results = done.results
+    diagnostics = list(dict.fromkeys(done.diagnostics))
+    if object_diff.has_changes is False:
+        if not is_unknown(diagnostics):
+            # An empty diff proves nothing if it was rendered with guessed inputs.
+            diagnostics += diagnose_no_changes(diagnostics)
+        if is_unknown(diagnostics):
+            object_diff = replace(object_diff, has_changes=None)
+
+    errors = [diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR]
+    return replace(
+        done,
+        results=(object_diff, *other_results),
+        diagnostics=tuple(diagnostics),
+        failure=done.failure or "; ".join(describe_diagnostics(errors)),
+        applications={
+            name: _apply_diagnostics(application) for name, application in done.applications.items()
+        },
+    )

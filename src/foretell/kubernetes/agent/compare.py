@@ -1,0 +1,280 @@
+"""Compare the current and the proposed render of a target, such as `web` on `prod-eu`.
+
+The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs it safely:
+
+    compare_target              adds notes about a missing side
+    └── compare_manifests       caches the result, and adds findings (predicted failures)
+        └── compare_renders     runs in the sandbox, because the YAML comes from a pull request
+"""
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from functools import partial
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.agent.manifests import (
+    DiffConfig,
+    ManifestDiff,
+    Manifests,
+)
+from foretell.kubernetes.diff import (
+    CompareOptions,
+    collect_secrets,
+    collect_warnings,
+    compare,
+    make_kind_result,
+)
+from foretell.kubernetes.diff.comparison import are_all_deleted
+from foretell.kubernetes.diff.deployers import Deployers
+from foretell.kubernetes.diff.object_rules import JqFilters
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
+from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
+from foretell.model.context import ComparisonMode, DispatchContext
+from foretell.model.diagnostic import (
+    is_unknown,
+)
+from foretell.model.digest import Key, derive_key_with_id, digest
+from foretell.model.result import (
+    Done,
+)
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
+
+TARGET_REMOVED_NOTE = "the deployment no longer selects this target: everything is deleted"
+TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
+UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
+
+
+async def compare_target(
+    tools: AgentTools,
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+    context: DispatchContext,
+) -> Done:
+    """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
+    diff = await compare_manifests(tools, current, proposed, diff_config)
+    warnings = diff.warnings
+    if proposed is None and are_all_deleted(diff.result.resources):
+        warnings = (TARGET_REMOVED_NOTE, *warnings)
+    if current is None and context.mode is ComparisonMode.REVISIONS:
+        warnings = (*warnings, TARGET_ADDED_NOTE)
+    elif current is None:
+        warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")
+    return Done((diff.result,), notes=warnings, diagnostics=diff.diagnostics)
+
+
+async def compare_manifests(
+    tools: AgentTools,
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+) -> ManifestDiff:
+    """Compare two renders object by object. Targets with the same renders share a cached result.
+
+    If `current` is None, the deployed state is unknown, so all objects are added and tagged `new
+    target`. If `proposed` is None, the target is being removed, so everything is deleted.
+
+    Raises AgentRejected if a side isn't valid Kubernetes YAML.
+    """
+    compute = partial(_compare_and_check, tools, current, proposed, diff_config)
+    if not diff_config.use_cache:
+        return await compute()
+    return await tools.cache.get_or_create(_make_cache_key(current, proposed, diff_config), compute)
+
+
+def _make_cache_key(
+    current: Manifests | None, proposed: Manifests | None, diff_config: DiffConfig
+) -> str:
+    return digest(
+        "manifest-diff",
+        [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
+        current is proposed,
+        proposed.kube_version if proposed else "",
+        sorted(diff_config.placeholders),
+        sorted(diff_config.without_context),
+        sorted(diff_config.unrendered_inputs),
+        sorted(diff_config.always_masked),
+        diff_config.related,
+        diff_config.outside_git,
+        asdict(diff_config.settings),
+        (diff_config.subject, diff_config.kind, diff_config.has_findings),
+    )
+
+
+async def _compare_and_check(
+    tools: AgentTools,
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+) -> ManifestDiff:
+    diff = await tools.isolation.run(
+        compare_renders,
+        current,
+        proposed,
+        diff_config,
+        hmac_key=derive_key_with_id(tools.secret_key, "content"),
+        is_same_render=current is proposed,  # the sandbox gets copies, so test the identity here
+    )
+    result = diff.result
+    if not (diff_config.has_findings and result.unmasked):
+        return diff
+
+    before, after = (side.releases if side else () for side in (current, proposed))
+    application = ComparedApplication(result.resources, result.unmasked, "", after, before)
+    cluster = ClusterInput(
+        [application],
+        diff_config.settings,
+        kube_version=proposed.kube_version if proposed else "",
+        placeholders=diff_config.placeholders,
+    )
+    review = await collect_findings(cluster, tools.isolation, tools.api_servers)
+    return replace(diff, result=review.add_to(result))
+
+
+def compare_renders(
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+    hmac_key: Key,
+    *,
+    is_same_render: bool,
+) -> ManifestDiff:
+    """Compare both sides, and apply the `ignore` rules.
+
+    Args:
+        hmac_key: The key for the result's content hash.
+        is_same_render: One render was passed as both sides. The result is then "No changes", even
+            if redacted values of Secrets would otherwise make it Unknown.
+    """
+    diff_manifests = partial(_diff_manifests, current, proposed, diff_config, hmac_key=hmac_key)
+    expressions = _find_jq_expressions(proposed.releases if proposed else ())
+
+    async def compare_with_ignore_rules() -> ManifestDiff:
+        async with (
+            open_compare_options(diff_config.settings) as (options, rules),
+            IgnoreRules() as deployer_rules,  # like Argo CD, don't warn if an expression fails
+        ):
+            jq_filters = {
+                expression: deployer_rules.make_jq_filter(
+                    f"an ignore rule of {deployer}", expression
+                )
+                for expression, deployer in expressions.items()
+            }
+            # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
+            diff = await asyncio.to_thread(diff_manifests, options, jq_filters)
+            rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
+            return replace(diff, warnings=(*diff.warnings, *rule_warnings))
+
+    if diff_config.settings.ignore or expressions:
+        diff = asyncio.run(compare_with_ignore_rules())
+    else:
+        options = CompareOptions(names=get_name_patterns(diff_config.settings))
+        diff = diff_manifests(options, jq_filters={})
+    return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
+
+
+def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
+    """Map each jq expression in Argo CD's `ignoreDifferences` to an Application that has it."""
+    expressions = {}
+    for release in releases:
+        for entry in release.deployer_rules.ignored:
+            for expression in entry.jq:
+                expressions[expression] = release.deployer
+    return expressions
+
+
+def _diff_manifests(
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+    options: CompareOptions,
+    jq_filters: JqFilters,
+    *,
+    hmac_key: Key,
+) -> ManifestDiff:
+    """Return the masked diff and its warnings. A side that is None counts as having no objects."""
+    old = current or Manifests("", namespace=proposed.namespace if proposed else "")
+    new = proposed or Manifests("", namespace=old.namespace)
+
+    # An object that becomes a Helm hook leaves the release, so it must show as removed although
+    # both sides render it. A former hook must show as added.
+    deployers = Deployers(old.releases, new.releases, new.deleted_scopes, jq_filters)
+    old = old.without(deployers.entering)
+    new = new.without(deployers.leaving)
+
+    options = _add_render_options(options, old, new, diff_config)
+    secrets = _collect_input_secrets(options, old, new, diff_config)
+    try:
+        comparison = compare(old.text, new.text, options, secrets=secrets, deployers=deployers)
+    except InvalidRequest as error:
+        message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
+        raise AgentRejected(message) from error
+
+    if proposed is None or proposed.is_partial:  # "the chart renders no objects" would be wrong
+        comparison = replace(comparison, deletes_everything=False, empty=False)
+    result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
+    if comparison.incomparable:
+        # Omit the hash: different Secrets would get the same hash if their values are redacted.
+        result = replace(result, content_hash="", plan_key_id="")
+
+    diagnostics = (*comparison.diagnostics, *deployers.list_diagnostics())
+    if deployers.changes_a_release:
+        result = replace(result, has_changes=True)
+    elif is_unknown(diagnostics) and not result.has_changes:
+        result = replace(result, has_changes=None)  # Unknown
+
+    warnings = collect_warnings(comparison, diff_config.subject)
+    masked = (
+        replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
+        for diagnostic in diagnostics
+    )
+    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), tuple(masked))
+
+
+def _add_render_options(
+    options: CompareOptions, old: Manifests, new: Manifests, diff_config: DiffConfig
+) -> CompareOptions:
+    has_random_values = any(side.second_render not in (None, side.text) for side in (old, new))
+    return replace(
+        options,
+        without_context=diff_config.without_context,
+        unrendered_inputs=diff_config.unrendered_inputs,
+        default_namespace=new.namespace,
+        current_namespace=old.namespace,
+        current_second_render=old.second_render if has_random_values else None,
+        proposed_second_render=new.second_render if has_random_values else None,
+        parsed={**old.parsed, **new.parsed},
+        current_variants=old.variants,
+        proposed_variants=new.variants,
+        current_source=old.name or "the current side",
+        proposed_source=new.name or "the proposed side",
+    )
+
+
+def _collect_input_secrets(
+    options: CompareOptions, old: Manifests, new: Manifests, diff_config: DiffConfig
+) -> Secrets:
+    """Return the secrets from outside the compared objects, which those may contain a copy of."""
+    secrets = Secrets(
+        options.names,
+        values=diff_config.placeholders | diff_config.always_masked,
+        patterns=map(_make_whole_word_pattern, diff_config.always_masked),
+    )
+    secrets.set_inputs([old.values, new.values], diff_config.outside_git)
+    for side in (old, new):
+        secrets.collect(side.values)
+    for text in filter(None, (*diff_config.related, old.related, new.related)):
+        collect_secrets(text, secrets, options.parsed)
+    return secrets
+
+
+def _make_whole_word_pattern(text: str) -> str:
+    """Return a regular expression for a text, even if YAML has folded it over several lines."""
+    words = r"\s+".join(map(re.escape, text.split()))
+    return rf"(?<!\w){words}(?!\w)"

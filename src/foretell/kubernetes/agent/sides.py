@@ -1,0 +1,113 @@
+"""The resolved configs of a target's current and proposed side, and their secrets.
+
+A config has two kinds of secrets. Credentials, such as a git token, are resolved, because Foretell
+connects with them. Other secrets, such as a password in Helm values, become placeholders, so that a
+pull request's templates never get the real value.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Generic, TypeVar
+
+from pydantic import BaseModel
+
+from foretell.inventory.secrets import MaskedSecret
+from foretell.kubernetes.inputs import encode
+from foretell.model.context import ComparisonMode, DispatchContext, Side
+from foretell.model.digest import digest
+from foretell.model.plan import InvocationId
+from foretell.system.clock import PhaseTimer
+from foretell.text.nested import find_strings
+
+C = TypeVar("C", bound=BaseModel)
+
+
+@dataclass(frozen=True, slots=True)
+class ConfiguredSide(Generic[C]):
+    """One side of a target with its config: templates rendered, references resolved, validated.
+
+    Attributes:
+        raw: The side before these steps.
+        secrets: The credentials in the config.
+        placeholders: The secret behind each placeholder.
+    """
+
+    config: C
+    raw: Side
+    context: DispatchContext
+    secrets: frozenset[str] = field(repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(repr=False)
+
+
+@dataclass(frozen=True)
+class ConfiguredSides(Generic[C]):
+    """Both sides of a target. At least one of them exists."""
+
+    current: ConfiguredSide[C] | None
+    proposed: ConfiguredSide[C] | None
+    context: DispatchContext
+    phases: PhaseTimer
+
+    @property
+    def existing(self) -> list[ConfiguredSide[C]]:
+        return [side for side in (self.current, self.proposed) if side]
+
+    @property
+    def have_same_config(self) -> bool:
+        """Whether both sides exist and have equal configs. It's always False with `--all`."""
+        if self.current is None or self.proposed is None or self.context.plans_all:
+            return False
+        return encode(self.current.config.model_dump()) == encode(self.proposed.config.model_dump())
+
+    @cached_property
+    def placeholders(self) -> frozenset[str]:
+        """The strings that a renderer gets in place of secrets."""
+        return frozenset(placeholder for side in self.existing for placeholder in side.placeholders)
+
+    @cached_property
+    def outside_git(self) -> tuple[str, ...] | None:
+        """The inputs that come from a server's inventory or a request, or None if unknown."""
+        if self.context.mode is ComparisonMode.REVISIONS:
+            return ()  # the inventory is a file of the repository
+        if self.current is None:  # the values of a live release may take its place
+            return None
+        configs = [side.config.model_dump() for side in self.existing]
+        return tuple(sorted({text.strip() for text in find_strings(configs)}))
+
+    @cached_property
+    def connection_secrets(self) -> frozenset[str]:
+        """The credentials to mask in errors.
+
+        A secret that also appears in the plan request isn't among them. Otherwise, someone could
+        send a guessed secret, and learn from the `***` in an error message that the guess is right.
+        """
+        request = str([(side.raw.version, side.raw.request_config) for side in self.existing])
+        secrets = (secret for side in self.existing for secret in side.secrets)
+        return frozenset(secret for secret in secrets if secret not in request)
+
+    def digest(self) -> str:
+        """Return a cache key for all of an agent's inputs, except for the target's identity."""
+        shared_context = replace(
+            self.context,
+            current=None,
+            proposed=None,
+            attempt=0,
+            base_identities=(),
+            invocation_id=InvocationId(""),
+        )
+        sides = [_list_inputs(side) if side else None for side in (self.current, self.proposed)]
+        return digest("inputs", encode([shared_context, sides]))
+
+
+def _list_inputs(side: ConfiguredSide[C]) -> list[object]:
+    return [
+        side.config.model_dump(),
+        sorted({*side.secrets, *side.placeholders}),
+        side.raw.version,
+        side.raw.checkout,
+        side.raw.clusters,
+        side.raw.deployment,
+        side.raw.agent_config.get("revision"),
+        side.raw.is_merge_base,
+    ]
