@@ -27,7 +27,7 @@ from foretell.text.yaml import load_documents
 )
 def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
     file = edit_file("values.yaml.gotmpl", text)
-    assert (file.text, "".join(file.needs)) == (edited or text, needs)
+    assert (file.text, "".join(file.features)) == (edited or text, needs)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
     ids=range(10),
 )
 def test_it_finds_uses_as_go_reads_a_template(path: str, text: str, is_use: bool) -> None:
-    assert bool(edit_file(path, text).uses) == is_use
+    assert bool(edit_file(path, text).hidden_uses) == is_use
 
 
 def test_it_leaves_the_templates_of_other_tools_alone() -> None:

@@ -1,6 +1,11 @@
-"""The agent `helmfile`: helmfile computes the releases, and `gitops` renders them.
+"""The `helmfile` agent: helmfile computes the releases, and `gitops/` renders them.
 
-A helmfile can run commands, and a pull request can edit it. So `placeholders.py` edits a copy to
-need none, and `cli.py` runs helmfile on that copy with few permissions. `releases.py` translates
-its output. Start reading at `agent.py`.
+A helmfile can run commands, and a pull request can edit it. So each revision takes these steps:
+
+1. `inputs.py` estimates the files that the helmfile reads, to skip it if none of them changes.
+2. `checkout_copy.py` copies the checkout, and `placeholders.py` edits the copy to need no commands.
+3. `cli.py` runs `helmfile build` on the copy, confined by `command.py`.
+4. `translate.py` turns its output into releases, and `sources.py` hands those to `gitops/`.
+
+Start reading at `agent.py`.
 """

@@ -1,13 +1,16 @@
-"""The agent `helmfile`: see docs/guides/helmfile.md.
+"""The `helmfile` agent, which plans one environment of a helmfile. See docs/guides/helmfile.md.
 
-helmfile computes the releases, and each becomes a source. So does each step that a plan can't
-evaluate, such as a hook. Like any source, it matters only if its settings or its files change.
+helmfile computes the releases of the base and the head, and the base class renders and compares
+them. Running helmfile is slow, so it's skipped if the pull request edits no file near the helmfile.
+
+Under a *mandatory rule*, a policy that can block the merge, the author may be trying to hide a
+change. helmfile then always runs, and each new use of a value that a plan can't know is reported.
 """
 
 import asyncio
 import os
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -16,27 +19,25 @@ from pydantic import field_validator
 from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent.sides import ConfiguredSides
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.skipped import may_deploy_files
 from foretell.kubernetes.helmfile.cli import build_helmfile
-from foretell.kubernetes.helmfile.inputs import add_named_inputs, add_possible_inputs
+from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import (
-    HelmfileRelease,
+    NO_RELEASE,
     ReleaseSet,
-    UnknownPart,
-    read_releases,
+    UnevaluatedStep,
 )
-from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.helmfile.sources import HelmfileSources
+from foretell.kubernetes.helmfile.translate import read_releases
+from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
-from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
-from foretell.system.reads import Changes, Reads
+from foretell.system.reads import Changes
 from foretell.system.tool_log import explain_tools
 from foretell.text.wording import join_names
 
@@ -44,9 +45,6 @@ _NEW_USE = RenderProblem(
     "it has a new use of a variable, a secret or `tpl`, whose value rules can't see",
     Reason.NEW_USE,
     lacks_objects=False,
-)
-_NO_RELEASE = RenderProblem(
-    "helmfile finds no release in this environment: check `environment`", Reason.MISSING_SETTING
 )
 
 
@@ -81,72 +79,72 @@ class HelmfileAgent(ManifestsAgent):
         opened: Sequence[OpenSide],
         finder: InputFinder | None,
     ) -> Sequence[Sequence[ObjectSource]]:
-        """Let helmfile compute the releases of each side, unless the change is far from it."""
+        """Return the sources of each revision, or nothing if the change can't affect them."""
         is_strict = sides.context.has_mandatory_rules
-        # A template can compute any path. So under a mandatory rule, helmfile has to run.
-        if (
-            finder
-            and sides.have_same_config
-            and not is_strict
-            and await _is_untouched(finder, opened)
-        ):
+        may_skip = sides.have_same_config and not is_strict  # a template can compute any path
+        if may_skip and finder and await _is_untouched(finder, opened):
             return ()
+
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
-            sets = await self._compute_sides(sides, opened, finder)
-        if any(item.failure for item in sets):  # then the other side's releases can't be compared
-            is_repaired = sets[0].failure and sets[0].failure.is_error and not sets[-1].failure
-            sets = [x if is_repaired else replace(x, releases=(), unknown_parts=()) for x in sets]
-        elif len(sets) == 2 and not any(item.releases for item in sets):
-            sets = [replace(item, failure=_NO_RELEASE) for item in sets]
-        old_uses = sets[0].uses if sides.current else frozenset()
-        if is_strict and sets[-1].uses - old_uses:
-            sets[-1] = replace(
-                sets[-1], unknown_parts=[*sets[-1].unknown_parts, UnknownPart(_NEW_USE)]
-            )
-        sets[0], abandoned = _mark_abandoned(sets[0], sets[-1] if sides.proposed else ReleaseSet())
-        has_clusters = len({release.context for item in sets for release in item.releases}) > 1
-        sources = [
-            await _SourceMaker(side, release_set, finder, has_clusters).list_sources()
-            for side, release_set in zip(opened, sets, strict=True)
-        ]
-        root = sources[-1][0]
-        sources[-1][0] = replace(root, notes=(*root.notes, *abandoned))
+            computed = await self._compute_sides(opened, finder, is_strict=is_strict)
+        base = computed[0] if sides.current else None
+        head = computed[-1] if sides.proposed else None
+
+        if base and head:
+            base, head = _keep_comparable(base, head)
+        if head and is_strict:
+            head = _flag_new_uses(base or ReleaseSet(), head)
+        notes: list[Diagnostic] = []
+        if base:
+            base, notes = _mark_abandoned(base, head or ReleaseSet())
+
+        release_sets = [release_set for release_set in (base, head) if release_set]
+        contexts = {
+            release.kube_context for release_set in release_sets for release in release_set.releases
+        }
+        sources = []
+        for side, release_set in zip(opened, release_sets, strict=True):
+            maker = HelmfileSources(side, release_set, finder, has_clusters=len(contexts) > 1)
+            # A note that the base has too would be reported as pre-existing.
+            sources.append(await maker.list_sources(notes if side is opened[-1] else ()))
         return sources
 
     async def _compute_sides(
-        self,
-        sides: ConfiguredSides[DirectoryConfig],
-        opened: Sequence[OpenSide],
-        finder: InputFinder | None,
+        self, opened: Sequence[OpenSide], finder: InputFinder | None, *, is_strict: bool
     ) -> list[ReleaseSet]:
-        compute = partial(self._compute_side, tries_variables=sides.context.has_mandatory_rules)
-        last = await compute(opened[-1])
-        if len(opened) == 1:
-            return [last]
+        """Run helmfile for each revision, or only once if both would give the same result."""
+        compute = partial(self._compute_side, tries_variables=is_strict)
+        if len(opened) == 1:  # the environment is new or removed
+            return [await compute(opened[0])]
+
+        base, head = opened
+        head_releases = await compute(head)
         is_same = (
             finder
-            and opened[0].context.config == opened[1].context.config
-            and await asyncio.to_thread(_edits_only_other_files, finder.changes, last.opened)
+            and base.context.config == head.context.config
+            and await asyncio.to_thread(
+                _edits_only_other_files, finder.changes, head_releases.opened
+            )
         )
-        return [last if is_same else await compute(opened[0]), last]
+        return [head_releases if is_same else await compute(base), head_releases]
 
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
-        config, root, path = side.context.config, side.checkout.root, side.checkout.path
+        config = side.context.config
         assert isinstance(config, HelmfileConfig)
+        checkout = side.checkout
         async with self._semaphore:
             build = await build_helmfile(
                 self.tools,
-                root,
-                path,
-                config.environment,
-                config.timeout,
+                checkout.root,
+                checkout.path,
+                environment=config.environment,
+                timeout=config.timeout,
                 tries_variables=tries_variables,
             )
-        releases = await self.tools.isolation.run(
-            read_releases, root, path, config.namespace, build
+        return await self.tools.isolation.run(
+            read_releases, build, checkout.root, checkout.path, namespace=config.namespace
         )
-        return replace(releases, is_version_0=build.is_version_0)
 
 
 async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool:
@@ -155,6 +153,7 @@ async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
         if inputs.are_changed_by(finder.changes):
             return False
+
     # Its releases can have Flux or Argo CD objects, which deploy files anywhere.
     deploys_files = partial(may_deploy_files, await finder.list_charts())
     return not await finder.select(finder.changes.head, {"": inputs}, deploys_files)
@@ -162,6 +161,7 @@ async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool
 
 def _edits_only_other_files(changes: Changes, opened: frozenset[str]) -> bool:
     """Return whether helmfile would find the same files, with the same content, on both sides."""
+    # An added or deleted file can change what a glob matches, without being opened.
     paths = (root / file for file in changes.files for root in (changes.base, changes.head))
     return opened.isdisjoint(changes.files) and all(map(_is_regular_file, paths))
 
@@ -170,82 +170,44 @@ def _is_regular_file(path: Path) -> bool:
     return path.is_file() and not path.is_symlink()
 
 
-def _mark_abandoned(
-    current: ReleaseSet, proposed: ReleaseSet
-) -> tuple[ReleaseSet, list[Diagnostic]]:
-    """Mark the releases that helmfile no longer manages, and return a note about them."""
-    managed = {release.key for release in proposed.releases}
-    releases = [item if item.key in managed else item.abandon() for item in current.releases]
-    names = {
-        item.deployer.name for item in current.releases if item.key not in managed and item.spec
-    }
-    detail = (
-        f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. To "
-        "uninstall a release, keep it and set `installed: false`"
-    )
-    return replace(current, releases=releases), [Diagnostic(Reason.NOTE, detail)] if names else []
+def _keep_comparable(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, ReleaseSet]:
+    """Keep a failed or empty run of helmfile from looking like a change, or like "No changes"."""
+    is_repaired = base.failure and base.failure.is_error and not head.failure
+    if is_repaired:
+        return base, head
 
-
-@dataclass(frozen=True, slots=True)
-class _SourceMaker:
-    """Turns one side's releases into sources. If it `has_clusters`, each context is a cluster."""
-
-    side: OpenSide
-    releases: ReleaseSet
-    finder: InputFinder | None
-    has_clusters: bool
-
-    async def list_sources(self) -> list[ObjectSource]:
-        """Return the helmfile itself, its releases, and the parts that can't be evaluated."""
-        sources = [await self._make_root()]
-        sources += [await self._make_part(None, part) for part in self.releases.unknown_parts]
-        for release in self.releases.releases:
-            sources += [await self._make_release(release)] if release.spec else []
-            sources += [await self._make_part(release.deployer, x) for x in release.unknown_parts]
-        return sources
-
-    async def _make_root(self) -> ObjectSource:
-        failure, checkout = self.releases.failure, self.side.checkout
-        inputs = Inputs(self.releases.opened)
-        if failure and failure is not _NO_RELEASE and self.finder:
-            # Another version of helmfile may get further, and read more.
-            inputs |= (await self.finder.run(checkout.root, add_possible_inputs, checkout.path))[0]
-        spec = failure or DeploySpec(())
-        return ObjectSource(
-            None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=self._list_notes()
+    if base.failure or head.failure:
+        # All releases of the other revision would show as added or removed.
+        return (
+            replace(base, releases=(), unevaluated_steps=()),
+            replace(head, releases=(), unevaluated_steps=()),
         )
 
-    async def _make_release(self, release: HelmfileRelease) -> ObjectSource:
-        spec = release.spec
-        if isinstance(spec, UnknownPart):
-            source = await self._make_part(release.deployer, spec)
-            return replace(source, rules=release.rules, settings=release.inputs)
-        assert spec
-        spec = replace(spec, cluster=release.context) if self.has_clusters else spec
-        notes = self._list_notes()
-        return ObjectSource(
-            release.deployer, spec, release.rules, notes=notes, settings=release.inputs
+    if not base.releases and not head.releases:
+        return replace(base, failure=NO_RELEASE), replace(head, failure=NO_RELEASE)
+    return base, head
+
+
+def _flag_new_uses(base: ReleaseSet, head: ReleaseSet) -> ReleaseSet:
+    """Return the head with a problem if it adds something like `{{ env "PRIVILEGED" }}`."""
+    if head.hidden_uses <= base.hidden_uses:
+        return head
+    return replace(head, unevaluated_steps=[*head.unevaluated_steps, UnevaluatedStep(_NEW_USE)])
+
+
+def _mark_abandoned(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, list[Diagnostic]]:
+    """Return the base with the releases marked that the head omits, and a note about them."""
+    managed = {release.key for release in head.releases}
+    releases = [
+        release if release.key in managed else release.abandon() for release in base.releases
+    ]
+
+    notes = []
+    installed = (release for release in base.releases if release.spec)
+    if names := {release.deployer.name for release in installed if release.key not in managed}:
+        detail = (
+            f"helmfile no longer manages {join_names(sorted(names))}, which stays in the cluster. "
+            "To uninstall a release, keep it and set `installed: false`"
         )
-
-    async def _make_part(self, deployer: RenderedObject | None, part: UnknownPart) -> ObjectSource:
-        inputs = Inputs()
-        if self.finder:
-            inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, part.paths)
-        return ObjectSource(deployer, part.problem, rules=None, inputs=inputs)
-
-    def _list_notes(self) -> tuple[Diagnostic, ...]:
-        needs = join_names(sorted(self.releases.needs), limit=6)
-        detail = f"a plan doesn't evaluate {needs}, so changes that depend on that aren't shown"
-        notes = [Diagnostic(Reason.NOT_EVALUATED, detail)] if needs else []
-        if self.releases.is_version_0 and not self.releases.failure:
-            detail = (
-                f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "
-                "assumes an older version. To upgrade, add .gotmpl to the file's name"
-            )
-            notes.append(Diagnostic(Reason.NOTE, detail))
-        return tuple(notes)
-
-
-def _add_paths(reads: Reads, paths: Iterable[str]) -> None:
-    for path in paths:
-        reads.add_possible_inputs(path)
+        notes.append(Diagnostic(Reason.NOTE, detail))
+    return replace(base, releases=releases), notes

@@ -1,7 +1,13 @@
 """Edit a repository's files so that helmfile needs no tool, variable or secret backend.
 
-Safety doesn't depend on these edits: if one is missed, the confined helmfile fails.
-Source: helmfile's docs, "Templating", "Hooks" and "Secrets".
+    {{ requiredEnv "TAG" }}     becomes  {{ "placeholder-tag" }}
+    ref+vault://db#/password    becomes  placeholder-vault://db#/password
+    events: [prepare]           becomes  events: [prepare-skipped]
+
+The files are Go templates, which aren't valid YAML yet, so the edits work on text. An *action* is
+one `{{ ... }}`. Safety doesn't depend on the edits: if one is missed, the confined helmfile fails.
+
+The template functions are Sprig's, and those of `createFuncMap` in pkg/tmpl (helmfile 1.5.2).
 """
 
 import re
@@ -11,9 +17,12 @@ from dataclasses import dataclass
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
-EXEC, ENCRYPTED = "exec", "encrypted values"
+EXEC = "exec"
+ENCRYPTED = "encrypted values"
 
-_STATE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
+_HELMFILE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
+
+# Templates
 _LITERAL = (
     r"""(?:"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|'(?>[^'\\\n]|\\.)*+'?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?)"""
 )
@@ -29,21 +38,30 @@ _CALL = re.compile(
     rf"(?P<text>{_LITERAL}|\\.)|(?<![\w.$])(?P<function>{_FUNCTIONS})\b"
     r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
 )
+"""Matches a call and its first argument, or else a literal, so that its text is skipped."""
 _INCLUDED_FILE = re.compile(r'tpl\s++\(\s*+readFile\s++"[^"\\]++"\s*+\)')
-"""The uses of a file that is included this way are found in that file."""
+"""Matches a `tpl` that hides nothing, because the named file is searched too."""
 _READERS = ("requiredEnv", "env", "expandenv", "exec", "envExec")
+"""The functions that read the environment or run a command."""
 _MAX_NESTING = 3
 _ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?>\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
+"""Matches an action such as `{{ env "TAG" | quote }}`, which has no default and no condition."""
 _OVERRIDDEN = re.compile(r"""\bchartPath["']?\s*+:|(?<![\w)])\.Chart\b(?!\.)""")
 """A plan's option `--chart` overwrites a release's `chartPath`, and sets `.Chart` in templates."""
+
+# Secrets and hooks
 _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
 _EVENTS = re.compile(r"events\"?:(?>[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
+"""The events that even `helmfile build` triggers."""
+
+# The `environments` section
 _ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?>\n(?![\w-]).*+)*+")
 _FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?>[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
 _LIST = r"(values|secrets): *+$((?>\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
+"""Captures a key and the lines of its block list. Group 1 must be the key's indentation."""
 _LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
 """Matches the `values` and `secrets` of an environment, and the fields between them."""
 _ITEM = re.compile(r"\n *+- ")
@@ -51,48 +69,63 @@ _ITEM = re.compile(r"\n *+- ")
 
 @dataclass(frozen=True, slots=True)
 class EditedFile:
-    """A file's new text. `needs` names what it uses, such as `requiredEnv`.
+    """A file's new text, and what a plan can't evaluate in it.
 
-    `references` are the paths of the files that a secret backend would read. `uses` are the
-    template actions and the lines that get a value which a plan can't know. `variables` are the
-    names that calls of `env` have.
+    Attributes:
+        features: Names for the report, such as `requiredEnv`.
+        secret_files: The paths in references such as `ref+sops://secrets.yaml`.
+        hidden_uses: The actions and lines that get a value which a plan can't know. Comparing them
+            between two revisions shows whether a pull request adds one.
+        variables: The names in calls of `env`.
     """
 
     text: str
-    needs: frozenset[str] = frozenset()
-    references: tuple[str, ...] = ()
-    uses: frozenset[str] = frozenset()
+    features: frozenset[str] = frozenset()
+    secret_files: tuple[str, ...] = ()
+    hidden_uses: frozenset[str] = frozenset()
     variables: frozenset[str] = frozenset()
 
 
 def edit_file(path: str, text: str) -> EditedFile:
     """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
-    needs = set[str]()
-    is_state = bool(_STATE_KEY.search(text))
-    is_template = is_state or path.endswith((".gotmpl", ".tpl"))
-    edited = _ACTION.sub(lambda action: _edit_action(action[0], needs), text)
+    is_helmfile = bool(_HELMFILE_KEY.search(text))
+    is_template = is_helmfile or path.endswith((".gotmpl", ".tpl"))
+
+    features = set[str]()
+    edited = _ACTION.sub(lambda action: _edit_action(action[0], features), text)
     calls = list(_find_calls(text))
-    # In other files, such text is usually a template for another tool, such as Helm.
     if not is_template:
+        # Its actions are usually for another tool, such as Helm, so they must stay. But helmfile
+        # can evaluate any file with `tpl`, so still record the calls that read outside values.
         edited = text
         calls = [(action, call) for action, call in calls if call["function"] in _READERS]
-    uses = {action for action, _ in calls}
+    hidden_uses = {action for action, _ in calls}
+
     if _OVERRIDDEN.search(text):
-        needs.update(["chartPath or .Chart"] if is_template else [])
-        uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
+        hidden_uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
+        if is_template:
+            features.add("chartPath or .Chart")
+
     if "ref+" in edited and _REFERENCE.search(edited):
-        needs.add("secret references")
-        uses.update(filter(_REFERENCE.search, edited.split("\n")))
+        features.add("secret references")
+        hidden_uses.update(filter(_REFERENCE.search, edited.split("\n")))
         edited = _REFERENCE.sub(PLACEHOLDER_PREFIX, edited)
+
     if _ENCRYPTED.search(edited):
-        needs.add(ENCRYPTED)
+        features.add(ENCRYPTED)
         edited = _ENCRYPTED.sub(SECRET, edited)
+
     edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
-    if is_state:
+    if is_helmfile:
         edited = _ENVIRONMENTS.sub(_read_secrets_as_values, edited.replace("\r\n", "\n"))
-    references = tuple(_REFERENCED_FILE.findall(text))
-    variables = frozenset(call["name"] or "" for _, call in calls if call["function"] == "env")
-    return EditedFile(edited, frozenset(needs), references, frozenset(uses), variables)
+
+    return EditedFile(
+        edited,
+        features=frozenset(features),
+        secret_files=tuple(_REFERENCED_FILE.findall(text)),
+        hidden_uses=frozenset(hidden_uses),
+        variables=frozenset(call["name"] or "" for _, call in calls if call["function"] == "env"),
+    )
 
 
 def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]]:
@@ -108,23 +141,27 @@ def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]
                 yield action, call
 
 
-def _edit_action(action: str, needs: set[str]) -> str:
+def _edit_action(action: str, features: set[str]) -> str:
+    """Replace the calls in an action, and add those that the report mentions to `features`."""
+
     def edit_call(call: re.Match[str]) -> str:
-        function, quote, name = call["function"], call["quote"], call["name"] or ""
+        function = call["function"]
         match function:
             case "env" | "expandenv" if not _ONLY_PRINTS.fullmatch(action):
-                needs.add("env")
+                features.add("env")
                 return call[0]  # the variable is unset, so a default applies
             case "env" | "requiredEnv":
-                needs.add(function)
-                text = f"{PLACEHOLDER_PREFIX}{name.lower().replace('_', '-')}"
-                return f"{quote}{text}{quote}" if name else f'printf "{PLACEHOLDER_PREFIX}%v"'
+                features.add(function)
+                if not call["name"]:  # it's computed, as in `requiredEnv $name`
+                    return f'printf "{PLACEHOLDER_PREFIX}%v"'
+                name = call["name"].lower().replace("_", "-")
+                return call["quote"] + PLACEHOLDER_PREFIX + name + call["quote"]
             case "now":
-                return '(toDate "2006" "2000")'
+                return '(toDate "2006" "2000")'  # the same date in both revisions
             case "uuidv4":
                 return f'"{PLACEHOLDER_PREFIX}random"'
             case "exec" | "envExec":
-                needs.add(EXEC)
+                features.add(EXEC)
                 return _print_instead(call, "exec")
             case "randAlphaNum" | "randAlpha" | "randNumeric" | "randAscii":
                 return _print_instead(call, "random")
@@ -140,7 +177,10 @@ def _print_instead(call: re.Match[str], name: str) -> str:
 
 
 def _read_secrets_as_values(environments: re.Match[str]) -> str:
-    """Append the `secrets` of each environment to its `values`, which need no plug-in."""
+    """Append the `secrets` of each environment to its `values`, which need no plug-in.
+
+    `values: [a.yaml]` and `secrets: [b.yaml]` become one block list of `values` with both files.
+    """
     return _LISTS.sub(_join_lists, _FLOW_LIST.sub(_to_block_list, environments[0]))
 
 
@@ -153,7 +193,8 @@ def _to_block_list(flow_list: re.Match[str]) -> str:
 def _join_lists(lists: re.Match[str]) -> str:
     indent, first_key, first, between, second_key, second = lists.groups("")
     items = {second_key: second, first_key: first}
-    values, secrets = items.get("values", ""), items.get("secrets", "")
+    values = items.get("values", "")
+    secrets = items.get("secrets", "")
     if item := _ITEM.search(values):
-        secrets = _ITEM.sub(item[0], secrets)
+        secrets = _ITEM.sub(item[0], secrets)  # the two lists may be indented differently
     return f"{indent}values:{values}{secrets}{between}"

@@ -2,7 +2,14 @@
 
 In a deployment, helmfile only evaluates a file's templates, and helm parses the text. To embed the
 values in its output, helmfile parses it itself, with another YAML library. So Foretell takes plain
-files from the copy, and makes helmfile embed the text of each template instead of its values.
+files from the copy, and makes helmfile embed the text of each template instead of its values:
+
+1. `helmfile build` lists the values files of each release.
+2. `wrap_templates` renames `web.yaml.gotmpl`, and puts a wrapper in its place.
+3. `helmfile build --embed-values` evaluates the wrapper, which outputs the text as base64.
+4. `embed_values` decodes and parses that text.
+
+`copy` is always the root of the checkout's copy in which helmfile runs.
 """
 
 import base64
@@ -15,7 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from string import Template
-from typing import Any
+from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.kubernetes.inputs import encode
@@ -25,8 +32,12 @@ from foretell.model.digest import digest
 from foretell.system.tree import safe_join
 from foretell.text.yaml import load_plain_values
 
+A = TypeVar("A")
+B = TypeVar("B")
+
 ORIGINAL_SUFFIX = ".original"
 UNREADABLE_KEY = "foretell: unreadable values"
+"""The extra field of a release that holds its `UnreadableValues`."""
 _KEYS = ("values", "secrets")
 _REFERENCE = rf"ref\+|{PLACEHOLDER_PREFIX}[\w%]{{1,40}}://"
 """If a file has a secret reference, helmfile parses it in a deployment too."""
@@ -38,7 +49,8 @@ $key: {{ b64enc $$text | quote }}
 parsed: {{ if regexMatch `$reference` $$text }}{{ fromYaml $$text | toJson }}{{ end }}
 {{- else }}{{ $$text }}{{ end -}}
 """)
-"""An environment can use the same file, and then gets its values."""
+"""Outputs base64 only for a release (`releaseTemplateData` in helmfile 1.5.2). An environment can
+use the same file, and must get its real values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,35 +75,47 @@ def create_unused_files(copy: Path, states: Sequence[State]) -> None:
 
     A deployment never opens them, but `--embed-values` does.
     """
-    used, unused = set[str](), set[str]()
+    used = set[str]()
+    unused = set[str]()
     for state in states:
         for release in state.fields.get_maps("releases"):
-            names = unused if release.value.get("installed") is False else used
-            prefix, directory = release.get_str("valuesPathPrefix"), os.path.dirname(state.file)
-            for entry in (entry for key in _KEYS for entry in release.value.get(key) or ()):
-                if isinstance(entry, str) and "*" not in entry:
-                    names.add(os.path.normpath(os.path.join(directory, prefix + entry)))
+            paths = _list_literal_paths(state, release)
+            if release.value.get("installed") is False:
+                unused.update(paths)
+            else:
+                used.update(paths)
+
     for name in unused - used:
-        with suppress(AgentRejected, OSError):  # it exists, or helmfile will say what is wrong
+        with suppress(AgentRejected, OSError):  # it exists, or helmfile will report the error
             path = safe_join(copy, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             with path.open("x") as file:
                 file.write("{}\n")
 
 
+def _list_literal_paths(state: State, release: Fields) -> Iterator[str]:
+    directory = os.path.dirname(state.file)
+    prefix = release.get_str("valuesPathPrefix")
+    for key in _KEYS:
+        for entry in release.value.get(key) or ():
+            if isinstance(entry, str) and "*" not in entry:
+                yield os.path.normpath(os.path.join(directory, prefix + entry))
+
+
 def wrap_templates(copy: Path, states: Sequence[State]) -> None:
     """Replace each values template in the copy with one whose only value is its text."""
-    templates = {
-        path
-        for state in states
-        for release in state.fields.get_maps("releases")
-        for key in _KEYS
-        for path in _list_layers(copy, state, release, key)
-        if isinstance(path, Path) and path.suffix == ".gotmpl"
-    }
-    for path in templates:
-        original = json.dumps(str(path.rename(f"{path}{ORIGINAL_SUFFIX}")), ensure_ascii=False)
-        path.write_text(_WRAPPER.substitute(path=original, key=_TEXT_KEY, reference=_REFERENCE))
+    files = set[Path]()
+    for state in states:
+        for release in state.fields.get_maps("releases"):
+            for key in _KEYS:
+                layers = _list_layers(copy, state, release, key)
+                files.update(layer for layer in layers if isinstance(layer, Path))
+
+    for path in files:
+        if path.suffix == ".gotmpl":
+            original = path.rename(f"{path}{ORIGINAL_SUFFIX}")
+            quoted = json.dumps(str(original), ensure_ascii=False)
+            path.write_text(_WRAPPER.substitute(path=quoted, key=_TEXT_KEY, reference=_REFERENCE))
 
 
 def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) -> list[State]:
@@ -102,24 +126,26 @@ def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) 
     releases are unknown.
     """
     results = []
-    for state, other in _pair(states, wrapped):
-        releases = [
-            _embed_release(copy, state, release, embedded)
-            for release, embedded in _pair(*(x.fields.get_maps("releases") for x in (state, other)))
-        ]
+    for state, wrapped_state in _pair(states, wrapped):
+        pairs = _pair(state.fields.get_maps("releases"), wrapped_state.fields.get_maps("releases"))
+        releases = [_embed_release(copy, state, release, embedded) for release, embedded in pairs]
         results.append(State(state.file, Fields({**state.fields.value, "releases": releases})))
     return results
 
 
 def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) -> dict[str, Any]:
-    fields, files = dict(release.value), list[str]()
-    fields.pop(UNREADABLE_KEY, None)
+    fields = dict(release.value)
+    fields.pop(UNREADABLE_KEY, None)  # only this function may set it
+
+    files: list[str] = []
     try:
         for key in filter(release.value.get, _KEYS):
             layers = list(_list_layers(copy, state, release, key))
             files += (str(layer.relative_to(copy)) for layer in layers if isinstance(layer, Path))
-            pairs = _pair(layers, embedded.get_maps(key))
-            fields[key] = [_read(copy, *x) if isinstance(x[0], Path) else x[0] for x in pairs]
+            fields[key] = [
+                _read(copy, layer, output) if isinstance(layer, Path) else layer
+                for layer, output in _pair(layers, embedded.get_maps(key))
+            ]
     except (NotRenderable, InvalidRequest) as error:
         content = digest("values", encode(embedded.pick(*_KEYS)))
         unreadable = UnreadableValues(error, tuple(files), content)
@@ -134,6 +160,7 @@ def _list_layers(copy: Path, state: State, release: Fields, key: str) -> Iterato
         if not isinstance(entry, str):
             yield entry
             continue
+
         pattern = release.get_str("valuesPathPrefix") + entry
         if "[" in pattern or "\\" in pattern:  # Go and Python match these differently
             raise NotRenderable(f"{state.file}: [ or \\ in a values file's name isn't supported")
@@ -148,7 +175,9 @@ def _read(copy: Path, path: Path, embedded: Fields) -> Any:
     source = str(path.relative_to(copy))
     if path.suffix != ".gotmpl":
         return _parse(safe_join(copy, source).read_bytes(), source, embedded)
+
     text = base64.b64decode(embedded.get_str(_TEXT_KEY))
+    # A template that includes another one with `readFile` gets the wrapper instead of its text.
     if _TEXT_KEY not in embedded or _TEXT_KEY.encode() in text:
         raise NotRenderable(f"{source}: including a release's values template isn't supported")
     return _parse(text, f"the output of {source}", embedded.get_map("parsed"))
@@ -158,7 +187,9 @@ def _parse(text: bytes, source: str, parsed_by_helmfile: Fields) -> Any:
     documents = load_plain_values(text, source=source)
     if not documents:
         return {}
-    values, location = documents[0].value, f"{source}, line {documents[-1].line}"
+
+    values = documents[0].value
+    location = f"{source}, line {documents[-1].line}"
     if len(documents) > 1:
         raise AmbiguousYaml.at(location, "a second document of values")
     if not isinstance(values, dict):
@@ -168,7 +199,7 @@ def _parse(text: bytes, source: str, parsed_by_helmfile: Fields) -> Any:
     return values
 
 
-def _pair(first: Sequence[Any], second: Sequence[Any]) -> Iterator[tuple[Any, Any]]:
+def _pair(first: Sequence[A], second: Sequence[B]) -> Iterator[tuple[A, B]]:
     if len(first) != len(second):
         raise NotRenderable("helmfile failed: two runs found different releases or values files")
     return zip(first, second, strict=True)

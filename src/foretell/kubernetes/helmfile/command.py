@@ -1,0 +1,130 @@
+"""Start `helmfile build` so that a hostile helmfile can do no harm.
+
+The kernel confines it: it can read only a copy of the checkout, open no socket, and start only
+helm. See docs/adr/0029-confine-helmfile-and-render-its-releases.md.
+"""
+
+import os
+import re
+import signal
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from pathlib import Path
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
+from foretell.system.landlock import can_confine, confine
+from foretell.system.process import CompletedProcess, Limits, run
+from foretell.system.toolchain import ExternalTool
+
+_MISSING_HELM = re.compile(rb'exec: "(helm[\w.-]{1,40})": executable file not found')
+_MAX_HELM_NAMES = 5
+_NEEDS_TEMPLATE_SUFFIX = b"Add the .gotmpl file extension"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BuildCommand:
+    """A command line of `helmfile build`. All paths are absolute.
+
+    Attributes:
+        helmfile: The executable.
+        copy: The copy of the checkout.
+        file: The helmfile or its directory, inside `copy`.
+        work_dir: An existing directory in which to create helmfile's PATH and TMPDIR.
+        is_version_0: Evaluate `file` as a template although it lacks `.gotmpl`, as 0.x did.
+    """
+
+    helmfile: Path
+    helm: Path
+    copy: Path
+    file: Path
+    work_dir: Path
+    environment: str
+    timeout: timedelta
+    is_version_0: bool = False
+
+    @property
+    def _bin_dir(self) -> Path:
+        return self.work_dir / "bin"
+
+    @property
+    def _temp_dir(self) -> Path:
+        return self.work_dir / "temporary"
+
+    @property
+    def _template_link(self) -> Path:
+        return self.file.with_name(f"{self.file.name}.foretell.gotmpl")
+
+    async def run_first(self) -> tuple["BuildCommand", CompletedProcess]:
+        """Set up `work_dir` and run helmfile. Return the command for later runs, and the output."""
+        self._bin_dir.mkdir()
+        self._temp_dir.mkdir()
+        (self._temp_dir / "Chart.yaml").touch()
+
+        completed = await self._run_with_any_helm()
+        is_template = _NEEDS_TEMPLATE_SUFFIX in completed.stderr and self.file.is_file()
+        if not is_template or os.path.lexists(self._template_link):
+            return self, completed
+
+        self._template_link.symlink_to(self.file.name)
+        as_version_0 = replace(self, is_version_0=True)
+        retried = await as_version_0._run_with_any_helm()
+        return as_version_0, retried if retried.returncode == 0 else completed
+
+    async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
+        """Run helmfile, with each of the environment `variables` set to "true"."""
+        limits = Limits(
+            self.timeout,
+            MAX_MEMORY_BYTES,
+            MAX_OUTPUT_BYTES,
+            network=False,
+            stop_signal=signal.SIGKILL,
+        )
+        env = {
+            "HOME": "/nonexistent",
+            **dict.fromkeys(variables, "true"),
+            "PATH": str(self._bin_dir),
+            "TMPDIR": str(self._temp_dir),
+            "HELMFILE_CACHE_HOME": str(self._temp_dir),
+            **GO_MEMORY_ENV,
+        }
+
+        file = self._template_link if self.is_version_0 else self.file
+        argv = [
+            str(self.helmfile),
+            # With this empty chart in place of all others, helmfile neither pulls nor converts any.
+            f"--chart={self._temp_dir}",
+            f"--environment={self.environment}",
+            f"--file={file}",
+            "build",
+            *arguments,
+        ]
+        if can_confine():
+            argv = confine(argv, read=[self.copy], scratch=[self._temp_dir], execute=[self.helm])
+        return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
+
+    async def _run_with_any_helm(self) -> CompletedProcess:
+        """Run it, and let our helm stand in for each `helmBinary` such as `helm3`.
+
+        The option `--helm-binary` would do that too, but hide the helmfile's own choice.
+        """
+        name = "helm"
+        for _ in range(_MAX_HELM_NAMES):
+            with suppress(FileExistsError):
+                (self._bin_dir / name).symlink_to(self.helm)
+            completed = await self.run()
+            if not (missing := _MISSING_HELM.search(completed.stderr)):
+                break
+            name = missing[1].decode()
+        return completed
+
+
+async def find_binary(tools: AgentTools, tool: ExternalTool) -> Path:
+    """Return the tool itself. A script that starts it couldn't run confined, or without PATH."""
+    path = (await tools.toolchain.find(tool)).resolve()
+    with suppress(OSError), path.open("rb") as file:
+        if file.read(2) == b"#!":
+            return await tools.toolchain.find_pinned(tool)
+    return path

@@ -1,0 +1,112 @@
+"""Turn the releases of a helmfile into *sources*, the units that `gitops/` renders and compares.
+
+A step that a plan can't evaluate, such as a hook, becomes a source that renders only a problem.
+Like any source, it's reported only if its settings or its files change.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.gitops.agent import OpenSide
+from foretell.kubernetes.gitops.pairs import ObjectSource
+from foretell.kubernetes.helmfile.inputs import add_possible_inputs
+from foretell.kubernetes.helmfile.releases import (
+    NO_RELEASE,
+    HelmfileRelease,
+    ReleaseSet,
+    UnevaluatedStep,
+)
+from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.model.diagnostic import Diagnostic
+from foretell.reasons import Reason
+from foretell.system.reads import Reads
+from foretell.text.wording import join_names
+
+
+@dataclass(frozen=True, slots=True)
+class HelmfileSources:
+    """The sources of one revision.
+
+    Attributes:
+        finder: Records the files of each source. None if the plan doesn't track changed files.
+        has_clusters: The releases use several kube contexts, so each one counts as a cluster.
+    """
+
+    side: OpenSide
+    release_set: ReleaseSet
+    finder: InputFinder | None
+    has_clusters: bool
+
+    async def list_sources(self, notes: Sequence[Diagnostic]) -> list[ObjectSource]:
+        """Return the helmfile itself with these extra notes, and then its steps and releases."""
+        sources = [await self._make_root(notes)]
+        for step in self.release_set.unevaluated_steps:
+            sources.append(await self._make_step(None, step))
+
+        for release in self.release_set.releases:
+            if release.spec:
+                sources.append(await self._make_release(release, release.spec))
+            for step in release.unevaluated_steps:
+                sources.append(await self._make_step(release.deployer, step))
+        return sources
+
+    async def _make_root(self, notes: Sequence[Diagnostic]) -> ObjectSource:
+        failure = self.release_set.failure
+        inputs = Inputs(self.release_set.opened)
+        if failure and failure is not NO_RELEASE and self.finder:
+            # Another version of helmfile may get further, and read more.
+            checkout = self.side.checkout
+            possible, _ = await self.finder.run(checkout.root, add_possible_inputs, checkout.path)
+            inputs |= possible
+
+        spec = failure or DeploySpec(())
+        return ObjectSource(
+            None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=(*self._list_notes(), *notes)
+        )
+
+    async def _make_release(
+        self, release: HelmfileRelease, spec: DeploySpec | UnevaluatedStep
+    ) -> ObjectSource:
+        if isinstance(spec, UnevaluatedStep):
+            source = await self._make_step(release.deployer, spec)
+            return replace(source, rules=release.rules, settings=release.settings)
+
+        if self.has_clusters:
+            spec = replace(spec, cluster=release.kube_context)
+        return ObjectSource(
+            release.deployer,
+            spec,
+            release.rules,
+            notes=self._list_notes(),
+            settings=release.settings,
+        )
+
+    async def _make_step(
+        self, deployer: RenderedObject | None, step: UnevaluatedStep
+    ) -> ObjectSource:
+        inputs = Inputs()
+        if self.finder:
+            inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, step.paths)
+        return ObjectSource(deployer, step.problem, rules=None, inputs=inputs)
+
+    def _list_notes(self) -> tuple[Diagnostic, ...]:
+        notes = []
+        if self.release_set.features:
+            names = join_names(sorted(self.release_set.features), limit=6)
+            detail = f"a plan doesn't evaluate {names}, so changes that depend on that aren't shown"
+            notes.append(Diagnostic(Reason.NOT_EVALUATED, detail))
+        if self.release_set.is_version_0 and not self.release_set.failure:
+            detail = (
+                f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "
+                "assumes an older version. To upgrade, add .gotmpl to the file's name"
+            )
+            notes.append(Diagnostic(Reason.NOTE, detail))
+        return tuple(notes)
+
+
+def _add_paths(reads: Reads, paths: Iterable[str]) -> None:
+    for path in paths:
+        reads.add_possible_inputs(path)

@@ -1,0 +1,340 @@
+"""Translate the output of `helmfile build` into releases that Foretell can render.
+
+The output has one *state* for each helmfile: its content, with bases merged and templates
+evaluated. Most releases become a chart and its values. Anything that a plan can't evaluate, such as
+a hook or `jsonPatches`, becomes an `UnevaluatedStep` with its settings and possible files. The plan
+is then Unknown only if the pull request changes those.
+
+The upstream functions named below are in pkg/state of helmfile 1.5.2.
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
+from foretell.kubernetes.diff.releases import HELM, DeployerRules
+from foretell.kubernetes.gitops.readers import make_problem
+from foretell.kubernetes.helmfile.cli import Build
+from foretell.kubernetes.helmfile.fields import (
+    OPTION_FIELDS,
+    RELEASE_FIELDS,
+    STATE_DEFAULTS,
+    STATE_FIELDS,
+    read_helm_options,
+)
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC
+from foretell.kubernetes.helmfile.release_values import merge_release_values
+from foretell.kubernetes.helmfile.releases import HelmfileRelease, ReleaseSet, UnevaluatedStep
+from foretell.kubernetes.helmfile.values_files import UNREADABLE_KEY, State, UnreadableValues
+from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import (
+    PLACEHOLDER_PREFIX,
+    DeploySpec,
+    Directory,
+    GitPath,
+    Release,
+    RemoteChart,
+)
+from foretell.model.digest import digest
+from foretell.reasons import Reason
+from foretell.system.reads import Reads
+from foretell.text.nested import find_strings
+
+_RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
+_PATH_FIELDS = (
+    "chart",
+    "postRenderer",
+    *OPTION_FIELDS,
+    "jsonPatches",
+    "strategicMergePatches",
+    "transformers",
+    "dependencies",
+)
+"""The fields of a release that can name files."""
+_NOT_SHOWN = (
+    "chartPath",
+    "labels",
+    "hooks",
+    "secrets",
+    "set",
+    "setString",
+    "setTemplate",
+    UNREADABLE_KEY,
+)
+"""The fields to leave out of a release's settings in the report."""
+
+
+def read_releases(build: Build, root: Path, path: str, *, namespace: str) -> ReleaseSet:
+    """Return the releases of the helmfile at `path` in the checkout `root`.
+
+    Args:
+        namespace: The namespace of the releases that name none.
+    """
+    if build.failure:
+        problem = RenderProblem(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
+        return ReleaseSet(opened=build.opened, failure=problem)
+
+    reads = Reads(root.resolve())
+    reader = RepositoryReader(reads.root, reads=reads)
+    repositories = [
+        repo for state in build.states for repo in state.fields.get_maps("repositories")
+    ]
+    directory = path if (root / path).is_dir() else posixpath.dirname(path)
+
+    releases: list[HelmfileRelease] = []
+    steps = list(_list_steps_of_files(build, directory))
+    features = set(build.features)
+    for state in build.states:
+        translator = _Translator(
+            reader, state, repositories, namespace, has_placeholders=bool(build.features)
+        )
+        steps += translator.read_hooks(state.fields)
+        steps += translator.read_unsupported_fields()
+        selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
+        releases += map(translator.translate, selected)
+        if any(map(_has_prepare_hook, (state.fields, *selected))):
+            features.add("hooks")
+
+    hidden_uses = {use for file in build.edited.values() for use in file.hidden_uses}
+    if build.has_hidden_variable:
+        features.add("env")
+        hidden_uses.add("a hidden variable")
+    return ReleaseSet(
+        releases,
+        steps,
+        opened=build.opened | reads.paths,
+        features=frozenset(features),
+        hidden_uses=frozenset(hidden_uses),
+        is_version_0=build.is_version_0,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Translator:
+    """Translates the releases of one state.
+
+    Attributes:
+        repositories: The chart repositories of all states, because `helm repo add` is global.
+        has_placeholders: helmfile ran with made-up values, which may have caused invalid YAML.
+    """
+
+    reader: RepositoryReader
+    state: State
+    repositories: Sequence[Fields]
+    namespace: str
+    has_placeholders: bool
+
+    def is_selected(self, release: Fields) -> bool:
+        """Evaluate a `condition` such as `web.enabled`. Mirrors `ConditionEnabled`."""
+        if not (condition := release.get_str("condition")):
+            return True
+
+        *parents, last = condition.split(".")
+        values = self.state.fields.get_map("renderedvalues")
+        for key in parents:
+            if key not in values:
+                raise AgentRejected(f"{self.state.file}: condition {condition} has no value")
+            values = values.get_map(key)
+        return values.value.get(last) is True
+
+    def read_hooks(self, fields: Fields) -> Iterator[UnevaluatedStep]:
+        """Yield a step for the hooks of a state or a release, if it has any."""
+        hooks = fields.value.get("hooks")
+        if not hooks:
+            return
+
+        # helmfile evaluates a hook's templates only when it runs the hook. So fill in paths such as
+        # `hooks/{{ .Release.Name }}.sh` here, and count the values as settings if it may use them.
+        texts = [
+            _RELEASE_FIELD.sub(lambda match: fields.get_str(match[1].lower()), text)
+            for text in find_strings(hooks)
+        ]
+        uses_values = any("Values" in text for text in texts)
+        values = self.state.fields.value.get("renderedvalues") if uses_values else None
+
+        message = "a hook or its files changed, and a plan never runs hooks"
+        yield _make_step(message, Reason.PLUGIN, [hooks, values], self._find_paths(texts))
+
+    def read_unsupported_fields(self) -> Iterator[UnevaluatedStep]:
+        """Yield a step for each field of the state that a plan doesn't follow."""
+        for key in STATE_FIELDS.check(self.state.fields):
+            if (value := self.state.fields.value[key]) != STATE_DEFAULTS.get(key):
+                message = f"{key} or its files changed, and a plan doesn't evaluate it"
+                yield _make_step(message, Reason.UNSUPPORTED, value, self._find_paths(value))
+
+    def translate(self, entry: Fields) -> HelmfileRelease:
+        """Translate an entry of `releases`. If it can't be rendered, its spec has the reason."""
+        fields = Fields({**self.state.fields.get_map("helmDefaults").value, **entry.value})
+        release = self._identify(fields)
+        if fields.value.get("installed") is False:
+            return release
+
+        steps = list(self.read_hooks(fields))
+        if secrets := fields.value.get("secrets"):
+            message = "its `secrets` changed, and a plan never decrypts them"
+            steps.append(_make_step(message, Reason.ENCRYPTED, secrets))
+
+        settings = {key: value for key, value in entry.value.items() if key not in _NOT_SHOWN}
+        spec: DeploySpec | UnevaluatedStep
+        if unreadable := entry.value.get(UNREADABLE_KEY):
+            spec = self._describe_failure(unreadable.error, fields, settings, unreadable)
+        else:
+            try:
+                settings["values"] = merge_release_values(fields, self._read_file)
+                spec = self._make_spec(fields, release.deployer.namespace, settings)
+            except (AgentRejected, InvalidRequest) as error:
+                spec = self._describe_failure(error, fields, settings, unreadable=None)
+        return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
+
+    def _identify(self, fields: Fields) -> HelmfileRelease:
+        """Return a release without its chart. Top-level fields win, as in `ApplyOverrides`."""
+        state = self.state.fields
+        deployer = RenderedObject(
+            group="helmfile",
+            kind="Release",
+            namespace=state.get_str("namespace") or fields.get_str("namespace") or self.namespace,
+            name=fields.get_str("name"),
+            text="",
+            value={},
+            file=self.state.file,
+            deployers=("",),  # no other object deploys it
+        )
+        kube_context = state.get_str("kubeContext") or fields.get_str("kubeContext")
+        return HelmfileRelease(deployer, kube_context, _read_deployer_rules(fields))
+
+    def _make_spec(self, fields: Fields, namespace: str, settings: Mapping[str, Any]) -> DeploySpec:
+        source = self._read_source(fields, namespace, settings["values"])
+        # In these cases, the real deployment may succeed although our render fails.
+        may_fail = (
+            PLACEHOLDER_PREFIX in encode(settings)
+            or fields.get_bool("skipSchemaValidation")
+            or _has_prepare_hook(fields)
+        )
+        return DeploySpec((source,), namespace, may_fail=may_fail)
+
+    def _describe_failure(
+        self,
+        error: AgentRejected | InvalidRequest,
+        fields: Fields,
+        settings: Mapping[str, Any],
+        unreadable: UnreadableValues | None,
+    ) -> UnevaluatedStep:
+        """Return the step for a release that can't be rendered, with all that could change it."""
+        path_fields = fields.pick(*_PATH_FIELDS)
+        paths = self._find_paths(path_fields)
+        values_digest = None
+        if unreadable:
+            paths += unreadable.files
+            values_digest = unreadable.digest
+
+        problem = make_problem(None, error, may_fail=bool(unreadable) and self.has_placeholders)
+        fingerprint = digest("settings", encode([path_fields, settings, values_digest]))
+        return UnevaluatedStep(replace(problem, fingerprint=fingerprint), paths)
+
+    def _read_file(self, name: str) -> bytes:
+        return self.reader.read(self.reader.find(self._to_path(name)))
+
+    def _to_path(self, name: str) -> str:
+        return posixpath.normpath(posixpath.join(posixpath.dirname(self.state.file), name))
+
+    def _find_paths(self, settings: object) -> tuple[str, ...]:
+        """Return each word of the settings as a path. Most of them don't exist."""
+        words = {word for text in find_strings(settings) for word in re.findall(r"[\w./-]+", text)}
+        return tuple(sorted(self._to_path(word) for word in words if not word.startswith("/")))
+
+    def _read_source(
+        self, fields: Fields, namespace: str, values: Mapping[str, Any]
+    ) -> Release | Directory:
+        if undeclared := RELEASE_FIELDS.check(fields):
+            raise NotRenderable(f"{undeclared[0]} isn't supported")
+        options = read_helm_options(fields)
+
+        # `chart` can also be a kustomization or a directory of manifests.
+        chart = self._find_chart(fields.get_str("chart"), fields.get_str("version"))
+        if isinstance(chart, GitPath):
+            directory = self.reader.find(chart.path)
+            if directory.is_dir() and not is_chart(directory):
+                if values or any(directory.rglob("*.gotmpl")):
+                    raise NotRenderable(f"{chart.path} isn't a chart, but has values or templates")
+                return Directory(chart)
+
+        return Release(
+            chart,
+            fields.get_str("name"),
+            namespace,
+            (values,),
+            includes_crds=not (fields.get_bool("skipCRDs") or "--skip-crds" in options),
+            skips_hooks="--no-hooks" in options,
+            capabilities=fields.pick("kubeVersion", "apiVersions"),
+            deployer_rules=_read_deployer_rules(fields),
+        )
+
+    def _find_chart(self, chart: str, version: str) -> GitPath | RemoteChart:
+        """Resolve `./charts/web`, `oci://host/charts/web:1.0` or `ALIAS/web`."""
+        path = self._to_path(chart)
+        if chart.startswith((".", "/")) or os.path.lexists(self.reader.root / path):
+            return GitPath(path)
+
+        if chart.startswith("oci://"):
+            url, _, name = chart.rpartition("/")
+            name, *tag = re.split("[:@]", name, maxsplit=1)
+            return RemoteChart(url, name, "".join(tag) or version)
+
+        alias, _, name = chart.partition("/")
+        for repository in (*self.state.fields.get_maps("repositories"), *self.repositories):
+            if repository.get_str("name") == alias:
+                url = repository.get_str("url")
+                is_oci = repository.get_bool("oci") and "://" not in url
+                return RemoteChart(f"oci://{url}" if is_oci else url, name, version)
+        raise NotRenderable("its chart isn't in this repository or in one of `repositories`")
+
+
+def _list_steps_of_files(build: Build, directory: str) -> Iterator[UnevaluatedStep]:
+    """Yield the commands, encrypted values and secret references in the opened files."""
+    # Their paths can be relative to any of the helmfiles.
+    directories = sorted({directory, *(posixpath.dirname(state.file) for state in build.states)})
+    for path, file in build.edited.items():
+        if EXEC in file.features:
+            message = f"{path} calls `exec`, which a plan never runs"
+            yield _make_step(message, Reason.PLUGIN, paths=(path, *directories))
+        if ENCRYPTED in file.features:
+            yield _make_step(f"{path} is encrypted", Reason.ENCRYPTED, paths=(path,))
+        for name in file.secret_files:
+            paths = tuple(posixpath.join(start, name) for start in directories)
+            yield _make_step(
+                f"{path} has a secret reference to a file", Reason.ENCRYPTED, paths=paths
+            )
+
+
+def _make_step(
+    message: str, reason: Reason, settings: object = "", paths: tuple[str, ...] = ()
+) -> UnevaluatedStep:
+    fingerprint = digest("settings", encode(settings))
+    problem = RenderProblem(message, reason, lacks_objects=False, fingerprint=fingerprint)
+    return UnevaluatedStep(problem, paths)
+
+
+def _read_deployer_rules(fields: Fields) -> DeployerRules:
+    # An entry of `needs` has the form [CONTEXT/][NAMESPACE/]NAME.
+    dependencies = tuple(name.rpartition("/")[2] for name in fields.get_strs("needs"))
+    return replace(
+        HELM,
+        takes_ownership=fields.get_bool("takeOwnership"),
+        ownership_hint="set takeOwnership on the release",
+        runs_after=dependencies,
+    )
+
+
+def _has_prepare_hook(fields: Fields) -> bool:
+    """Return whether a hook runs before the render, so that it may generate missing files."""
+    events = (event for hook in fields.get_maps("hooks") for event in hook.get_strs("events"))
+    return any(event.startswith("prepare") for event in events)
