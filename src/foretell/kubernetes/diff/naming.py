@@ -257,13 +257,13 @@ def _number_duplicates(sides: Sequence[SideRenders]) -> list[list[ParsedRender]]
     for manifests_by_render in _find_duplicates([render for side in sides for render in side]):
         content_by_number: dict[int, _ObjectContent] = {}
         for manifests in manifests_by_render:
-            contents = {id(manifest): _extract_content(manifest) for manifest in manifests}
-            contents = dict(sorted(contents.items(), key=lambda item: item[1].text))
+            ranked = sorted(manifests, key=lambda manifest: _extract_content(manifest).text)
+            contents = dict(enumerate(map(_extract_content, ranked)))
             matches = _match_by_content(content_by_number, contents)
-            matched_numbers = {manifest_id: number for number, manifest_id in matches.items()}
-            for manifest_id, content in contents.items():
-                number = matched_numbers.get(manifest_id, len(content_by_number) + 1)
-                numbers[manifest_id] = number
+            matched_numbers = {rank: number for number, rank in matches.items()}
+            for rank, content in contents.items():
+                number = matched_numbers.get(rank, len(content_by_number) + 1)
+                numbers[id(ranked[rank])] = number
                 content_by_number[number] = content
 
     def add_number(manifest: Manifest) -> Identity:

@@ -666,3 +666,13 @@ def test_generated_names_are_matched_by_content_even_if_most_of_it_changes() -> 
     for sides, action in (((before, after), Action.ADD), ((after, before), Action.DELETE)):
         (change,) = (c for c in compare(*sides).changes if c.action is action)
         assert "name: extra" in change.before + change.after
+
+
+def test_equally_similar_hooks_are_paired_the_same_way_in_any_order() -> None:
+    def hook(value: str) -> dict[str, Any]:
+        manifest = config_map("settings", k=value)
+        manifest["metadata"]["annotations"] = {"helm.sh/hook": "pre-upgrade"}
+        return manifest
+
+    orders = permutations(map(hook, "abcd"))
+    assert len({diff([hook("old")], list(hooks)).diff for hooks in orders}) == 1
