@@ -9,6 +9,7 @@ from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
     KubeObject,
+    has_generated_name,
     read_hook_phases,
 )
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
@@ -19,7 +20,6 @@ from foretell.kubernetes.diff.minor_changes import (
     classify_minor_changes,
     normalize_quantities,
 )
-from foretell.kubernetes.diff.naming import has_generated_name
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.sides import Sides

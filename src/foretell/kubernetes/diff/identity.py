@@ -15,6 +15,7 @@ from foretell.text.wording import pluralize
 KubeObject = dict[str, Any]
 """A parsed Kubernetes object."""
 GroupKind = tuple[str, str]
+NameScope = tuple[str, str, str]
 NAMESPACE: GroupKind = ("", "Namespace")
 CRD: GroupKind = ("apiextensions.k8s.io", "CustomResourceDefinition")
 
@@ -22,6 +23,8 @@ KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 """The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
 GENERATED_SUFFIX = "<generated>"
 """Replaces the suffix that the API server adds to `metadata.generateName`."""
+RANDOM = "<random>"
+"""Replaces the random part of a name."""
 
 
 class Identity(NamedTuple):
@@ -39,7 +42,7 @@ class Identity(NamedTuple):
         return self.group, self.kind
 
     @property
-    def scope(self) -> tuple[str, str, str]:
+    def scope(self) -> NameScope:
         """The group, kind and namespace, within which a name is unique."""
         return self.group, self.kind, self.namespace
 
@@ -47,6 +50,19 @@ class Identity(NamedTuple):
     def title(self) -> str:
         """The object's display name, such as `Deployment/shop/web`."""
         return format_object_title(self.kind, self.namespace, self.name)
+
+
+Objects = dict[Identity, KubeObject]
+
+
+def has_random_name(identity: Identity) -> bool:
+    """Return whether the name contains `<random>`, or a numbered form such as `<random 2>`."""
+    return RANDOM.removesuffix(">") in identity.name
+
+
+def has_generated_name(identity: Identity) -> bool:
+    """Return whether each installation creates the object under a new name."""
+    return has_random_name(identity) or GENERATED_SUFFIX.removesuffix(">") in identity.name
 
 
 def summarize_titles(identities: Sequence[Identity]) -> str:
@@ -60,6 +76,7 @@ def summarize_titles(identities: Sequence[Identity]) -> str:
 CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
     (group, kind)
     for group, kinds in {
+        # Built into Kubernetes
         "": "Namespace Node PersistentVolume ComponentStatus",
         "admissionregistration.k8s.io": "MutatingWebhookConfiguration"
         " ValidatingWebhookConfiguration ValidatingAdmissionPolicy MutatingAdmissionPolicy"
@@ -74,6 +91,8 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
         "rbac.authorization.k8s.io": "ClusterRole ClusterRoleBinding",
         "resource.k8s.io": "DeviceClass ResourceSlice",
         "scheduling.k8s.io": "PriorityClass",
+        "storage.k8s.io": "StorageClass CSIDriver CSINode VolumeAttachment VolumeAttributesClass",
+        # Common add-ons
         "apiextensions.crossplane.io": "CompositeResourceDefinition Composition EnvironmentConfig",
         "argoproj.io": "ClusterAnalysisTemplate ClusterWorkflowTemplate",
         "cert-manager.io": "ClusterIssuer",
@@ -99,7 +118,6 @@ CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(
         "projectcalico.org": "BGPConfiguration BGPPeer GlobalNetworkPolicy IPPool",
         "security.openshift.io": "SecurityContextConstraints",
         "snapshot.storage.k8s.io": "VolumeSnapshotClass VolumeSnapshotContent",
-        "storage.k8s.io": "StorageClass CSIDriver CSINode VolumeAttachment VolumeAttributesClass",
         "tailscale.com": "Connector DNSConfig ProxyClass ProxyGroup",
         "templates.gatekeeper.sh": "ConstraintTemplate",
         "trust.cert-manager.io": "Bundle",
@@ -114,7 +132,8 @@ _NAMESPACED_GROUPS = re.compile(
     r"|apps|autoscaling|batch|policy|(?:coordination|discovery|networking)\.k8s\.io"
     r"|rbac\.authorization\.k8s\.io|[a-z]++\.toolkit\.fluxcd\.io|fluxcd\.controlplane\.io"
 )
-"""The groups of Kubernetes and Flux in which each kind has a namespace or is in CLUSTER_SCOPED."""
+"""Kubernetes and Flux groups whose cluster-scoped kinds are all listed in `CLUSTER_SCOPED`.
+The empty first alternative matches the core group."""
 
 _MIGRATED_GROUPS = {
     **dict.fromkeys(("Deployment", "DaemonSet", "ReplicaSet"), "apps"),
@@ -137,8 +156,9 @@ def read_group_kind(manifest: Mapping[str, Any]) -> GroupKind:
 
 
 def is_namespaced(kind: GroupKind) -> bool:
-    """Return whether a kind is known to have a namespace, without its CRD."""
-    return kind not in CLUSTER_SCOPED and bool(_NAMESPACED_GROUPS.fullmatch(kind[0]))
+    """Return True if a kind certainly has a namespace, and False if it has none or is unknown."""
+    group, _ = kind
+    return kind not in CLUSTER_SCOPED and bool(_NAMESPACED_GROUPS.fullmatch(group))
 
 
 def read_crd_scopes(manifests: Iterable[Mapping[str, Any]]) -> dict[GroupKind, bool]:

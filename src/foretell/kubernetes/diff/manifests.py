@@ -80,10 +80,11 @@ class ParsedRender:
         )
         return replace(self, manifests=tuple(manifests))
 
-    def rename(self, make_identity: Callable[[Manifest], Identity]) -> "ParsedRender":
+    def rename(self, make_identity: Callable[[Identity], Identity]) -> "ParsedRender":
         """Return the same objects with new identities."""
         manifests = (
-            replace(manifest, identity=make_identity(manifest)) for manifest in self.manifests
+            replace(manifest, identity=make_identity(manifest.identity))
+            for manifest in self.manifests
         )
         return replace(self, manifests=tuple(manifests))
 

@@ -54,7 +54,7 @@ def read_sides(
     raw_renders = list(_list_raw_renders(current, proposed, options))
     before, after, *rerenders = parse_renders(raw_renders, options.parsed)
     before_rerenders = [rerenders.pop(0)] if options.current_second_render is not None else []
-    sides = stabilize_identities([[before, *before_rerenders], [after, *rerenders]])
+    sides = stabilize_identities([before, *before_rerenders], [after, *rerenders])
     normalizer = Normalizer()
 
     old_renders, new_renders = (list(map(normalizer.normalize_render, side)) for side in sides)

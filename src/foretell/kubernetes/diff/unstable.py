@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 from typing import Any
 
-from foretell.kubernetes.diff.identity import GroupKind, Identity
-from foretell.kubernetes.diff.naming import RANDOM, has_random_name
+from foretell.kubernetes.diff.identity import RANDOM, GroupKind, Identity, has_random_name
 from foretell.secrets.masking import Secrets
 from foretell.secrets.privileges import find_privileges
 from foretell.secrets.secret_manifests import is_secret_manifest
