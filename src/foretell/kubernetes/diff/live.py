@@ -1,14 +1,21 @@
-"""Reduce an object that was read from a cluster to its applied fields.
+"""Reduce objects that were read from a cluster to the fields that came from a manifest.
 
-An API server and its controllers add status, defaults and bookkeeping. These aren't in a manifest,
-so a plan would show them as removed if they were compared.
+The API server and controllers add status and defaults, such as `dnsPolicy: ClusterFirst`. No
+manifest has these, so a plain diff would show them as removed. But keeping only the fields of the
+new manifest would hide the fields that the change really removes.
+
+So a live field is kept if one of these *templates* has it, whatever its value there:
+
+- the desired manifest
+- kubectl's last-applied-configuration annotation
+- an entry of `metadata.managedFields` that was written by a deployment tool
 """
 
 import json
 from collections.abc import Iterator
 from typing import Any
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.identity import KubeObject, Objects, summarize_titles
 from foretell.kubernetes.diff.normalize import remove_empty_metadata
 from foretell.kubernetes.diff.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -19,58 +26,98 @@ _SERVER_METADATA = (
     "creationTimestamp", "deletionGracePeriodSeconds", "deletionTimestamp", "generation",
     "managedFields", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
+_APPLYING_MANAGERS = (
+    "helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp",
+)  # fmt: skip
+"""Name prefixes of field managers that apply manifests without server-side apply."""
+_APPLIED_AS_WHOLE = object()
+"""In a template, stands for a map or list that `managedFields` lists without its contents."""
 
 
-def has_controller(live: KubeObject) -> bool:
-    """Return whether a controller owns the object, as a Deployment owns its ReplicaSets."""
-    owners = get_maps(live, "metadata", "ownerReferences")
-    return any(owner.get("controller") is True for owner in owners)
+def select_applied_objects(live: Objects, desired: Objects) -> Objects:
+    """Return the live objects without the fields and objects that the cluster added."""
+    return {
+        identity: _select_applied(value, desired.get(identity))
+        for identity, value in live.items()
+        if identity in desired or not _has_controller(value)
+    }
 
 
-def records_applied_fields(live: KubeObject) -> bool:
-    """Return whether `live` records which fields were applied, and which ones the server added.
+def warn_about_untracked_fields(live: Objects, desired: Objects) -> Iterator[str]:
+    """Warn about live objects that don't record which fields were applied.
 
-    Always true for a ConfigMap or Secret, because the server adds no defaults to their data.
+    In such an object, a field that was removed from the manifest looks like a server default.
     """
-    has_last_applied = LAST_APPLIED in get_map(live, "metadata", "annotations")
-    return has_last_applied or bool(_list_applied_parts(live)) or _is_config_map_or_secret(live)
+    untracked = []
+    for identity in sorted(live.keys() & desired):
+        value = live[identity]
+        has_last_applied = LAST_APPLIED in get_map(value, "metadata", "annotations")
+        if has_last_applied or _read_managed_templates(value) or _is_config_map_or_secret(value):
+            continue
+        has_extra_fields = _select_applied(value, desired[identity]) != _select_applied(value, None)
+        if has_extra_fields:
+            untracked.append(identity)
+
+    if untracked:
+        yield (
+            f"cannot detect removed fields of {summarize_titles(untracked)}, because the live"
+            " objects don't record which fields were applied: read the objects with kubectl get"
+            " --show-managed-fields"
+        )
+
+
+def _has_controller(live: KubeObject) -> bool:
+    """Return whether a controller owns the object, as a Deployment owns its ReplicaSets."""
+    references = get_maps(live, "metadata", "ownerReferences")
+    return any(reference.get("controller") is True for reference in references)
 
 
 def _is_config_map_or_secret(live: KubeObject) -> bool:
     return live["apiVersion"] == "v1" and live["kind"] in ("ConfigMap", "Secret")
 
 
-def select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
-    """Return `live` with only the fields that were applied earlier, or that `desired` sets.
-
-    If there is no manifest and `live` doesn't record its applied fields, remove only the status,
-    empty metadata, and the metadata that the API server sets.
-    """
-    metadata = {key: item for key, item in live["metadata"].items() if key not in _SERVER_METADATA}
-    last_applied = None
-    if annotations := dict(get_map(metadata, "annotations")):
-        last_applied = _parse_last_applied(annotations.pop(LAST_APPLIED, None))
-        metadata["annotations"] = annotations
-    value = {key: item for key, item in live.items() if key != "status"} | {"metadata": metadata}
-    previously_applied = _list_applied_parts(live)
+def _select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
+    """Return `live` with only the fields that were applied earlier, or that `desired` sets."""
+    cleaned = _remove_bookkeeping(live)
+    recorded = _read_managed_templates(live)
+    last_applied = _read_last_applied(live)
     if last_applied is not None:
-        previously_applied.append(last_applied)
-    if desired is None and not previously_applied:
-        return remove_empty_metadata(value)
-    applied = [*previously_applied] if desired is None else [desired, *previously_applied]
-    if not previously_applied and _is_config_map_or_secret(live):
-        # The server adds no defaults to a ConfigMap's or Secret's data, so all of it was applied.
-        applied.append({key: value[key] for key in ("data", "binaryData") if key in value})
-    pruned: KubeObject = {
-        **{key: value[key] for key in ("apiVersion", "kind")},
-        **_prune(value, applied, drop_injected=bool(previously_applied)),
+        recorded.append(last_applied)
+
+    if recorded:
+        templates = recorded if desired is None else [desired, *recorded]
+    elif desired is None:
+        # Without any template, defaults are indistinguishable from applied fields.
+        return remove_empty_metadata(cleaned)
+    elif _is_config_map_or_secret(live):
+        # The server adds no defaults to the data, so all of it was applied.
+        templates = [desired, {key: live[key] for key in ("data", "binaryData") if key in live}]
+    else:
+        templates = [desired]
+
+    # Without a record, a container that `desired` lacks may be one that the change removes.
+    pruned = _prune(cleaned, templates, drop_injected=bool(recorded))
+
+    # `managedFields` doesn't list the fields that identify the object, so restore them.
+    applied = {"apiVersion": live["apiVersion"], "kind": live["kind"], **pruned}
+    applied["metadata"] = {"name": live["metadata"].get("name")} | pruned.get("metadata", {})
+    return remove_empty_metadata(applied)
+
+
+def _remove_bookkeeping(live: KubeObject) -> KubeObject:
+    metadata = {
+        key: value for key, value in live["metadata"].items() if key not in _SERVER_METADATA
     }
-    pruned["metadata"] = {"name": metadata.get("name")} | pruned.get("metadata", {})
-    return remove_empty_metadata(pruned)
+    if annotations := get_map(metadata, "annotations"):
+        metadata["annotations"] = {
+            key: value for key, value in annotations.items() if key != LAST_APPLIED
+        }
+    return {key: value for key, value in live.items() if key != "status"} | {"metadata": metadata}
 
 
-def _parse_last_applied(text: Any) -> KubeObject | None:
-    """Parse kubectl's last-applied-configuration annotation. Return None if it's invalid."""
+def _read_last_applied(live: KubeObject) -> KubeObject | None:
+    """Parse kubectl's last-applied-configuration. Return None if it's missing or invalid."""
+    text = get_map(live, "metadata", "annotations").get(LAST_APPLIED)
     try:
         value = json.loads(text) if isinstance(text, str) else None
     except (ValueError, RecursionError):
@@ -80,37 +127,45 @@ def _parse_last_applied(text: Any) -> KubeObject | None:
     return normalize_secret(value) if is_secret_manifest(value) else value
 
 
-def _prune(live: Any, applied: list[Any], *, drop_injected: bool) -> Any:
-    """Return the fields of `live` that are in one of the `applied` values.
+def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
+    """Return `live` without the map keys that no template has, at any depth.
 
-    With `drop_injected`, also remove list items whose `name` is in none of the `applied` values.
-    The cluster added such items, for example the sidecar container of a service mesh.
+    With `drop_injected`, also remove list items whose `name` is in no template. The cluster added
+    such items, for example the sidecar container of a service mesh.
+
+    >>> _prune({"replicas": 2, "paused": False}, [{"replicas": 3}], drop_injected=False)
+    {'replicas': 2}
     """
-    drop_injected = drop_injected and all(part is not _APPLIED_AS_WHOLE for part in applied)
+    if _APPLIED_AS_WHOLE in templates:
+        drop_injected = False  # every item below this point was applied
+
     if isinstance(live, dict):
-        mappings = [part for part in applied if isinstance(part, dict)]
-        if not mappings:
+        maps = [template for template in templates if isinstance(template, dict)]
+        if not maps:
             return live
-        return {
-            key: _prune(
-                item, [part[key] for part in mappings if key in part], drop_injected=drop_injected
-            )
-            for key, item in live.items()
-            if any(key in part for part in mappings)
-        }
+        fields = {}
+        for key, value in live.items():
+            if field_templates := [template[key] for template in maps if key in template]:
+                fields[key] = _prune(value, field_templates, drop_injected=drop_injected)
+        return fields
+
     if isinstance(live, list):
-        lists = [part for part in applied if isinstance(part, list)]
-        if not lists:
-            return live
-        matches = [
-            (item, _find_matching_items(item, index, lists)) for index, item in enumerate(live)
-        ]
-        return [
-            _prune(item, applied_items, drop_injected=drop_injected)
-            for item, applied_items in matches
-            if applied_items or not drop_injected or not _has_name(item)
-        ]
+        return _prune_list(live, templates, drop_injected=drop_injected)
     return live
+
+
+def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -> list[Any]:
+    lists = [template for template in templates if isinstance(template, list)]
+    if not lists:
+        return live
+
+    kept = []
+    for index, item in enumerate(live):
+        item_templates = _find_matching_items(item, index, lists)
+        is_injected = _has_name(item) and not item_templates
+        if not (is_injected and drop_injected):
+            kept.append(_prune(item, item_templates, drop_injected=drop_injected))
+    return kept
 
 
 def _has_name(item: Any) -> bool:
@@ -129,20 +184,8 @@ def _find_matching_items(item: Any, index: int, lists: list[list[Any]]) -> list[
     ]
 
 
-# `metadata.managedFields`: see "Server-Side Apply" in the Kubernetes documentation, and `FieldsV1`
-# in its API reference. `f:` is a field, `k:` a list item by its keys, `v:` a list item by its
-# value.
-
-_APPLIED_AS_WHOLE: Any = object()
-"""Stands for a map or list that was applied as a whole."""
-_APPLYING_MANAGERS = (
-    *("helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp"),
-)
-"""Name prefixes of field managers that apply manifests without server-side apply."""
-
-
-def _list_applied_parts(live: KubeObject) -> list[Any]:
-    """Return the parts of `live` that were applied, one for each field manager."""
+def _read_managed_templates(live: KubeObject) -> list[Any]:
+    """Return a template for each field manager that applied a manifest."""
     return [
         _select_fields(live, entry["fieldsV1"])
         for entry in get_maps(live, "metadata", "managedFields")
@@ -152,16 +195,18 @@ def _list_applied_parts(live: KubeObject) -> list[Any]:
 
 def _is_from_apply(entry: dict[str, Any]) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
-    if entry.get("subresource"):
+    if entry.get("subresource"):  # such as `status` or `scale`
         return False
     manager = str(entry.get("manager", "")).lower()
     return entry.get("operation") == "Apply" or manager.startswith(_APPLYING_MANAGERS)
 
 
 def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
-    """Return the parts of `value` that a `fieldsV1` tree of `managedFields` lists.
+    """Return the fields of `value` that a `fieldsV1` tree of `managedFields` lists.
 
-    A map or list that is listed without subfields becomes `_APPLIED_AS_WHOLE`.
+    In that tree, `f:image` selects a field, `k:{"name":"web"}` a list item by its keys, and `v:"a"`
+    a list item by its value. See `FieldsV1` in pkg/apis/meta/v1/types.go (apimachinery 0.34.3). Its
+    `i:` prefix, which selects by index, isn't supported.
     """
     if not fields:
         return _APPLIED_AS_WHOLE if isinstance(value, dict | list) else value
@@ -172,7 +217,7 @@ def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
             if isinstance(fields.get(f"f:{key}"), dict)
         }
     if isinstance(value, list):
-        return [part for item in value for part in _select_list_item(item, fields)]
+        return [selected for item in value for selected in _select_list_item(item, fields)]
     return value
 
 

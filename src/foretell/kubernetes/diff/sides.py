@@ -1,36 +1,42 @@
-"""Read both sides of a comparison, and mark values that differ between two renders of a side."""
+"""Turn the rendered YAML of two revisions into objects that can be compared directly.
+
+The *base* is the revision before the change (`current` in the options), and the *head* is the one
+after it (`proposed`). Each may come with a second render, which reveals its random values.
+
+`read_sides` removes the differences that aren't changes: random names and values, equivalent
+notations, and fields that a cluster added. That could hide a real change, so it also returns the
+objects whose comparison is uncertain, and the definitions that policy rules must still evaluate.
+"""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from foretell.kubernetes.diff.identity import Identity, summarize_titles
-from foretell.kubernetes.diff.live import has_controller, records_applied_fields, select_applied
-from foretell.kubernetes.diff.manifests import Manifest, ParsedRender, RawRender, parse_renders
+from foretell.kubernetes.diff.hidden_changes import find_hidden_change
+from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects
+from foretell.kubernetes.diff.live import select_applied_objects, warn_about_untracked_fields
+from foretell.kubernetes.diff.manifests import ParsedRender, RawRender, parse_renders
 from foretell.kubernetes.diff.naming import stabilize_identities
 from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
-from foretell.kubernetes.diff.unstable import (
-    Objects,
-    UnstableValues,
-    find_hidden_changes,
-    find_unstable_values,
-)
+from foretell.kubernetes.diff.unstable import UnstableValues, find_unstable_values
 from foretell.kubernetes.diff.variants import Definition, select_new_definitions
 from foretell.secrets.masking import Secrets
-from foretell.text.nested import (
-    is_equal,
-)
+from foretell.text.nested import format_path, is_equal
 
 
 @dataclass(frozen=True, slots=True)
 class Sides:
-    """The objects of both sides. `old` and `new` can share the dict of an unchanged manifest.
+    """The objects of both revisions. They aren't masked yet.
 
-    `uncertain` has the objects for which it is unknown whether they change, each with the reason.
-    `old_identities` and `new_identities` map an identity to the one in the first render, which may
-    have a random name. `variants` are the proposed definitions that `new` lacks or has folded.
+    Attributes:
+        old, new: The objects of the base and the head, with placeholders for random values. Don't
+            modify them: both can share the dict of an unchanged object.
+        uncertain: The objects that may or may not change. Each has a reason that completes the
+            sentence "it ...", such as "is missing from some renders".
+        old_identities, new_identities: Each object's identity as it was first rendered. For
+            example, `test-<random>` maps to `test-k2jf8`.
+        variants: Definitions that the head can deploy, but that differ from those in `new`.
     """
 
     old: Objects
@@ -44,6 +50,23 @@ class Sides:
     variants: tuple[Definition, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class _RenderedRevision:
+    """The base or the head, before its renders are merged.
+
+    Attributes:
+        parsed: The first render as it was written.
+        renders: The one or two renders, normalized and with `<random>` in random identities.
+        overridden: Normalized definitions that a later one in the first render replaces.
+        original_identities: Maps the identities in `renders` to those in `parsed`.
+    """
+
+    parsed: ParsedRender
+    renders: list[Objects]
+    overridden: list[Definition]
+    original_identities: dict[Identity, Identity]
+
+
 def read_sides(
     current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
 ) -> Sides:
@@ -51,134 +74,166 @@ def read_sides(
 
     For an invalid manifest, raises InvalidRequest with its document, source and line.
     """
-    raw_renders = list(_list_raw_renders(current, proposed, options))
-    before, after, *rerenders = parse_renders(raw_renders, options.parsed)
-    before_rerenders = [rerenders.pop(0)] if options.current_second_render is not None else []
-    sides = stabilize_identities([before, *before_rerenders], [after, *rerenders])
+    base, head = _read_revisions(current, proposed, options)
+    warnings = [*base.parsed.warnings, *head.parsed.warnings]
+
+    # Collect secrets from the real values, before placeholders replace them.
+    _collect_secrets(base, head, secrets)
+    unstable = find_unstable_values(base.renders, head.renders)
+    old = unstable.merge_renders(base.renders, other_revision=head.renders, secrets=secrets)
+    new = unstable.merge_renders(head.renders, other_revision=base.renders, secrets=secrets)
+
+    if options.live:
+        warnings += warn_about_untracked_fields(live=old, desired=new)
+        old = select_applied_objects(live=old, desired=new)
+
+    uncertain = _find_uncertain_objects(base, head, unstable, old=old, new=new)
+
+    variants = _read_new_variants(base, head, options)
+    secrets.collect([manifest for _, manifest in variants])
+    # A placeholder would hide values from policy rules, so add each render of a changed object.
+    for identity in sorted(unstable.objects.union(unstable.fields)):
+        if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
+            variants += [
+                (identity, render[identity]) for render in head.renders if identity in render
+            ]
+
+    return Sides(
+        old=old,
+        new=new,
+        unstable=unstable,
+        secrets=secrets,
+        warnings=tuple(warnings),
+        uncertain=uncertain,
+        old_identities=base.original_identities,
+        new_identities=head.original_identities,
+        variants=tuple(variants),
+    )
+
+
+def _read_revisions(
+    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
+) -> tuple[_RenderedRevision, _RenderedRevision]:
+    """Parse and normalize all renders, and return the base and the head."""
+    raw_base, raw_head = _make_raw_renders(current, proposed, options)
+    base_again = _list_rerenders(raw_base, options.current_second_render)
+    head_again = _list_rerenders(raw_head, options.proposed_second_render)
+
+    # One parse and one normalizer serve all renders, so an unchanged object stays one shared dict.
+    base, head, *rerenders = parse_renders(
+        [raw_base, raw_head, *base_again, *head_again], options.parsed
+    )
+    stable_base, stable_head = stabilize_identities(
+        base=[base, *rerenders[: len(base_again)]],
+        head=[head, *rerenders[len(base_again) :]],
+    )
     normalizer = Normalizer()
 
-    old_renders, new_renders = (list(map(normalizer.normalize_render, side)) for side in sides)
-    unstable = find_unstable_values([old_renders, new_renders])
-    # Renders share their unchanged objects, so scan each for secrets only once.
-    values = {id(value): value for render in old_renders + new_renders for value in render.values()}
-    for key in ("name", "namespace"):
-        secrets.add_object_names(value["metadata"].get(key) for value in values.values())
-    for value in values.values():
-        secrets.collect(value)
-    for manifest in (*before.overridden, *after.overridden):
-        secrets.collect(normalizer.normalize(manifest))
-    for manifest in (*before.manifests, *after.manifests):
-        if "stringData" in manifest.value:  # it may override a value under `data`
-            secrets.collect(manifest.value)
-    old = unstable.merge_renders(old_renders, new_renders, secrets)
-    new = unstable.merge_renders(new_renders, old_renders, secrets)
-    warnings = [*before.warnings, *after.warnings]
-    if options.live:
-        warnings += _list_untracked_object_warnings(old, new)
-        old = {
-            identity: select_applied(value, new.get(identity))
-            for identity, value in old.items()
-            if identity in new or not has_controller(value)
-        }
-    added_or_removed = old.keys() ^ new.keys()
-    uncertain = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
-    for identity in _find_changed_overridden_definitions((before, after), (old, new), normalizer):
-        uncertain[identity] = "is defined several times, and an overridden definition changes"
-    uncertain |= find_hidden_changes(unstable, (old_renders, new_renders), (old, new))
-    identities = _map_identities(sides[0][0], before), _map_identities(sides[1][0], after)
-    old_variants, new_variants = _read_variants((before, after), options, normalizer)
-    known = (*old_variants, *old_renders[0].items(), *new_renders[0].items())
-    variants = tuple(select_new_definitions(new_variants, known, old_renders))
-    secrets.collect([value for _, value in variants])
-    variants += tuple(
-        (identity, render[identity])
-        for identity in sorted(unstable.objects.union(unstable.fields))
-        if identity in uncertain or not is_equal(old.get(identity), new.get(identity))
-        for render in new_renders
-        if identity in render
-    )
-    return Sides(old, new, unstable, secrets, tuple(warnings), uncertain, *identities, variants)
-
-
-def _read_variants(
-    renders: tuple[ParsedRender, ParsedRender], options: CompareOptions, normalizer: Normalizer
-) -> Iterator[list[Definition]]:
-    """Yield for the current and the proposed side its variants and its overridden definitions."""
-
-    def normalize(manifests: Iterable[Manifest]) -> list[Definition]:
-        return [(manifest.identity, normalizer.normalize(manifest)) for manifest in manifests]
-
-    namespace = options.default_namespace
-    current_namespace = options.current_namespace or namespace
-    extras = parse_renders(
-        [
-            RawRender(options.current_variants, options.current_source, current_namespace),
-            RawRender(options.proposed_variants, options.proposed_source, namespace),
-        ]
-    )
-    for render, extra in zip(renders, extras, strict=True):
-        yield normalize((*render.overridden, *extra.overridden, *extra.manifests))
-
-
-def _map_identities(renamed: ParsedRender, original: ParsedRender) -> dict[Identity, Identity]:
-    pairs = zip(renamed.manifests, original.manifests, strict=True)
-    return {manifest.identity: other.identity for manifest, other in pairs}
-
-
-def _list_raw_renders(
-    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
-) -> Iterator[RawRender]:
-    """Yield the current and the proposed side, then the second renders."""
-    namespace = options.default_namespace
-    current_namespace = options.current_namespace or namespace
-    yield RawRender(current, options.current_source, current_namespace)
-    yield RawRender(proposed, options.proposed_source, namespace)
-    if options.current_second_render is not None:
-        source = f"{options.current_source}, rendered again"
-        yield RawRender(options.current_second_render, source, current_namespace)
-    if options.proposed_second_render is not None:
-        source = f"{options.proposed_source}, rendered again"
-        yield RawRender(options.proposed_second_render, source, namespace)
-
-
-def _find_changed_overridden_definitions(
-    renders: tuple[ParsedRender, ParsedRender],
-    objects: tuple[Objects, Objects],
-    normalizer: Normalizer,
-) -> list[Identity]:
-    """Return the objects that are defined several times, and change only in an unused definition.
-
-    Both tuples are (current, proposed).
-    """
-    overridden: dict[Identity, tuple[list[Any], list[Any]]] = defaultdict(lambda: ([], []))
-    for index, render in enumerate(renders):
-        for manifest in render.overridden:
-            value = normalizer.normalize(manifest)
-            if not is_equal(value, objects[index].get(manifest.identity)):
-                overridden[manifest.identity][index].append(value)
-    old, new = objects
-    return [
-        identity
-        for identity, (before, after) in overridden.items()
-        if is_equal(old.get(identity), new.get(identity)) and not is_equal(before, after)
-    ]
-
-
-def _list_untracked_object_warnings(live: Objects, desired: Objects) -> Iterator[str]:
-    """Warn about live objects that don't record which fields were applied.
-
-    In such an object, a field that was removed from the manifest looks like a server default.
-    """
-    untracked = [
-        identity
-        for identity in sorted(live.keys() & desired)
-        if not records_applied_fields(live[identity])
-        and select_applied(live[identity], desired[identity])
-        != select_applied(live[identity], None)
-    ]
-    if untracked:
-        yield (
-            f"cannot detect removed fields of {summarize_titles(untracked)}, because the live"
-            " objects don't record which fields were applied: read the objects with kubectl get"
-            " --show-managed-fields"
+    def make_revision(parsed: ParsedRender, stable: Sequence[ParsedRender]) -> _RenderedRevision:
+        return _RenderedRevision(
+            parsed=parsed,
+            renders=[dict(normalizer.normalize_all(render.manifests)) for render in stable],
+            overridden=normalizer.normalize_all(parsed.overridden),
+            original_identities={
+                renamed.identity: original.identity
+                for renamed, original in zip(stable[0].manifests, parsed.manifests, strict=True)
+            },
         )
+
+    return make_revision(base, stable_base), make_revision(head, stable_head)
+
+
+def _make_raw_renders(
+    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
+) -> tuple[RawRender, RawRender]:
+    current_namespace = options.current_namespace or options.default_namespace
+    return (
+        RawRender(current, options.current_source, current_namespace),
+        RawRender(proposed, options.proposed_source, options.default_namespace),
+    )
+
+
+def _list_rerenders(first: RawRender, second: ManifestInput | None) -> list[RawRender]:
+    if second is None:
+        return []
+    return [RawRender(second, f"{first.source}, rendered again", first.default_namespace)]
+
+
+def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: Secrets) -> None:
+    # Renders share the dicts of their unchanged objects, so scan each dict only once.
+    renders = base.renders + head.renders
+    distinct = {id(value): value for render in renders for value in render.values()}.values()
+
+    # Register the names first, so that `collect` keeps them readable.
+    for key in ("name", "namespace"):
+        secrets.add_object_names(value["metadata"].get(key) for value in distinct)
+    for value in distinct:
+        secrets.collect(value)
+
+    # Overridden values are secret too: those of an earlier definition, and those under `data`
+    # that normalization has replaced with the same key of `stringData`.
+    for _, value in base.overridden + head.overridden:
+        secrets.collect(value)
+    for manifest in base.parsed.manifests + head.parsed.manifests:
+        if "stringData" in manifest.value:
+            secrets.collect(manifest.value)
+
+
+def _find_uncertain_objects(
+    base: _RenderedRevision,
+    head: _RenderedRevision,
+    unstable: UnstableValues,
+    *,
+    old: Objects,
+    new: Objects,
+) -> dict[Identity, str]:
+    """Return the objects that may or may not change, each with the last reason that applies."""
+    added_or_removed = old.keys() ^ new.keys()
+    reasons = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
+
+    old_conflicts = _group_conflicting_definitions(base.overridden, old)
+    new_conflicts = _group_conflicting_definitions(head.overridden, new)
+    for identity in old_conflicts | new_conflicts:
+        looks_equal = is_equal(old.get(identity), new.get(identity))
+        if looks_equal and not is_equal(old_conflicts.get(identity), new_conflicts.get(identity)):
+            reasons[identity] = "is defined several times, and an overridden definition changes"
+
+    for identity, random_paths in unstable.fields.items():
+        looks_equal = identity in old and is_equal(old[identity], new.get(identity))
+        if not looks_equal:
+            continue
+        path = find_hidden_change(
+            random_paths,
+            base=[render.get(identity) for render in base.renders],
+            head=[render.get(identity) for render in head.renders],
+        )
+        if path:
+            reasons[identity] = f"has a random part in {format_path(path)}, which may hide a change"
+    return reasons
+
+
+def _group_conflicting_definitions(
+    overridden: Iterable[Definition], effective: Objects
+) -> dict[Identity, list[KubeObject]]:
+    """Return the overridden definitions that differ from the definition that takes effect."""
+    conflicts: dict[Identity, list[KubeObject]] = defaultdict(list)
+    for identity, value in overridden:
+        if not is_equal(value, effective.get(identity)):
+            conflicts[identity].append(value)
+    return conflicts
+
+
+def _read_new_variants(
+    base: _RenderedRevision, head: _RenderedRevision, options: CompareOptions
+) -> list[Definition]:
+    """Return the overridden definitions and `proposed_variants` that the change introduces."""
+    raw_renders = _make_raw_renders(options.current_variants, options.proposed_variants, options)
+    normalizer = Normalizer()
+    base_variants, head_variants = (
+        normalizer.normalize_all(render.overridden + render.manifests)
+        for render in parse_renders(raw_renders)
+    )
+
+    candidates = head.overridden + head_variants
+    known = [*base.overridden, *base_variants, *base.renders[0].items(), *head.renders[0].items()]
+    return list(select_new_definitions(candidates, known, base.renders))

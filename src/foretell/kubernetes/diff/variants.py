@@ -1,13 +1,16 @@
-"""Find the objects that a change can deploy, although its diff doesn't show them as they are.
+"""Pass objects to policy rules that a change can deploy, but that its diff doesn't show.
 
-Rules evaluate these *variants* too. See docs/adr/0030-the-target-branch-sets-the-rules.md.
+Such a definition of an object is a *variant*. For example, a render defines a Pod twice, and only
+the overridden definition has `hostNetwork: true`. Or the diff shows a placeholder for that field,
+because it's random. After the merge, the variant is no longer new, so this plan is the only chance
+to deny it. See docs/adr/0030-the-target-branch-sets-the-rules.md.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject, read_hook_phases
-from foretell.kubernetes.diff.unstable import Objects, find_unstable_values
+from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects, read_hook_phases
+from foretell.kubernetes.diff.unstable import find_unstable_values
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.result import ChangeValues, ObjectVariant
@@ -18,41 +21,46 @@ Definition = tuple[Identity, KubeObject]
 
 
 def select_new_definitions(
-    candidates: Sequence[Definition], known: Iterable[Definition], old_renders: Sequence[Objects]
+    candidates: Sequence[Definition], known: Iterable[Definition], base_renders: Sequence[Objects]
 ) -> Iterator[Definition]:
-    """Yield the candidates that aren't `known`, apart from the fields that were random before."""
+    """Yield each distinct candidate that differs from all `known` definitions of its object.
+
+    Fields that already vary between `base_renders`, the renders before the change, are ignored.
+    Otherwise, a generated password would make its Secret a new variant in every plan.
+    """
     if not candidates:
         return
-    random_fields = find_unstable_values([old_renders]).fields
+    random_fields = find_unstable_values(base_renders).fields
     seen = defaultdict[Identity, list[KubeObject]](list)
 
-    def remove_random(identity: Identity, value: KubeObject) -> KubeObject:
+    def clear_random_fields(identity: Identity, value: KubeObject) -> KubeObject:
         paths = random_fields.get(identity)
-        return replace_at(value, dict.fromkeys(paths)) if paths else value
+        return replace_at(value, dict.fromkeys(paths, None)) if paths else value
 
     for identity, value in known:
-        seen[identity].append(remove_random(identity, value))
+        seen[identity].append(clear_random_fields(identity, value))
+
     for identity, value in candidates:
-        stable = remove_random(identity, value)
+        stable = clear_random_fields(identity, value)
         if not any(is_equal(stable, other) for other in seen[identity]):
             seen[identity].append(stable)
             yield identity, value
 
 
-def make_variant(identity: Identity, before: KubeObject | None, after: KubeObject) -> ObjectVariant:
-    """Describe a variant as a change of the current object `before`. Nothing is masked."""
-    fields = find_field_changes(LocatedValue(before), LocatedValue(after)) if before else ()
+def make_variant(identity: Identity, old: KubeObject | None, new: KubeObject) -> ObjectVariant:
+    """Describe a variant as a change of the current object `old`. Nothing is masked."""
+    fields = find_field_changes(LocatedValue(old), LocatedValue(new)) if old else ()
     change = ResourceChange(
         kind=identity.kind,
         name=identity.name,
-        action=Action.MODIFY if before else Action.ADD,
+        action=Action.MODIFY if old else Action.ADD,
         namespace=identity.namespace,
-        api_version=after["apiVersion"],
+        api_version=new["apiVersion"],
         fields=fields,
-        hook_phases=tuple(read_hook_phases(after)),
+        hook_phases=tuple(read_hook_phases(new)),
         reason="not in the diff",
     )
     values = ChangeValues(
-        identity.name, identity.namespace, [before] if before else [], [after], fields
+        identity.name, identity.namespace, before=[old] if old else [], after=[new], fields=fields
     )
     return ObjectVariant(assess_change(change), values)
