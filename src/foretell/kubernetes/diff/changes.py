@@ -1,8 +1,19 @@
-"""Describe the change to one object: its action, its fields, its facts and its diff."""
+"""Describe the change to one object: its action, notes, changed fields and unified diff.
+
+`Differ.diff` takes the object's old and new version through three forms:
+
+    original    as it would be deployed, with placeholders for random values
+    unmasked    without the differences that ignore rules select
+    masked      also without secrets
+
+Only masked values may reach a report. But two different secrets can have the same mask, so the
+unmasked form decides whether the object changes.
+"""
 
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from typing import Literal
 
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.kubernetes.diff.identity import (
@@ -14,21 +25,17 @@ from foretell.kubernetes.diff.identity import (
 )
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.immutable import find_immutable_changes
-from foretell.kubernetes.diff.minor_changes import (
-    LINE_ENDINGS,
-    NO_EFFECT_NOTES,
-    classify_minor_changes,
-    normalize_quantities,
-)
+from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.diff.sides import Sides
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes
-from foretell.text.diff.unified import diff_texts
+from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
 from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
@@ -36,24 +43,29 @@ from foretell.text.yaml import Writer
 
 _MASKED_NOTE = "a masked part changes"
 _DECODED_NOTE = "binaryData decoded"
+_LINE_ENDINGS_NOTE = "line endings"
 _RESULT_KIND = "manifest"
 
 _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
-"""The start of a value of SOPS, or of one that Sealed Secrets has encrypted with its 4096 bits."""
+"""The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
 
 
 @dataclass(frozen=True, slots=True)
 class ObjectDiff:
-    """The masked YAML of an object ("" if a side doesn't have it), and its change if any.
+    """The result of comparing one object.
 
-    `exposes_secret` is true if a changed object contains a secret but isn't a Secret.
-    `is_approximate` is true if a smaller diff may exist. `unmasked` has both versions with their
-    secrets, but without ignored differences. `original` has those too, if there are any.
+    Attributes:
+        old_yaml, new_yaml: The masked YAML. Empty if the object doesn't exist under this identity.
+        unmasked: Both versions with their secrets, but without ignored differences.
+        change: None if there is nothing to report.
+        exposes_secret: The change adds a secret to an object that isn't a Secret.
+        is_approximate: A smaller diff may exist.
+        original: Both versions with their ignored differences. None if nothing was ignored.
     """
 
     identity: Identity
-    before: str
-    after: str
+    old_yaml: str
+    new_yaml: str
     unmasked: Pair = field(repr=False)
     change: ResourceChange | None = None
     exposes_secret: bool = False
@@ -65,17 +77,14 @@ class ObjectDiff:
 class _MaskedPair:
     """Both versions of an object, safe to show."""
 
-    before: KubeObject | None
-    after: KubeObject | None
-
-
-def _is_encrypted(path: FieldPath, text: str) -> bool:
-    """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
-    return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
+    old: KubeObject | None
+    new: KubeObject | None
+    old_yaml: str
+    new_yaml: str
 
 
 class Differ:
-    """Compares the objects of both sides, pair by pair."""
+    """Compares pairs of objects, with the options and secrets of one comparison."""
 
     def __init__(self, options: CompareOptions, sides: Sides) -> None:
         self._options = options
@@ -83,185 +92,206 @@ class Differ:
         self._secrets = sides.secrets
         self._writer = Writer()
 
-    def diff(self, pair: Pair) -> ObjectDiff:
+    def diff(self, original: Pair) -> ObjectDiff:
         """Compare both versions of an object."""
-        if pair.before is pair.after:
-            masked = self._mask(pair)
-            text = self._dump(masked.before)
-            return ObjectDiff(pair.identity, text, text, pair)
-        filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, self._options.ignore)
-        unmasked = replace(pair, before=filtered.before, after=filtered.after)
-        masked = self._mask(unmasked)
-        before, after = self._dump(masked.before), self._dump(masked.after)
-        change, is_approximate = None, False
-        is_masked_change = before == after and not is_equal(filtered.before, filtered.after)
-        # An object is also shown if all of its differences are ignored or random.
-        has_hidden_changes = filtered.has_ignored_changes or self._unstable.make_notes(
-            pair.identity
+        identity = original.identity
+        if original.before is original.after:  # identical documents share one parsed dict
+            masked_object, _ = self._mask(original)
+            text = self._dump(masked_object)
+            return ObjectDiff(identity, old_yaml=text, new_yaml=text, unmasked=original)
+
+        filtered = apply_ignore_rules(
+            original.before, original.after, identity, self._options.ignore
         )
-        if before != after or is_masked_change or has_hidden_changes:
-            change = self._describe(pair, unmasked, masked, (before, after), is_masked_change)
-            change = replace(change, is_suppressed=filtered.has_ignored_changes)
-            change, is_approximate = self._add_diff(change, pair, masked)
-        return ObjectDiff(
-            identity=pair.identity,
+        unmasked = replace(original, before=filtered.before, after=filtered.after)
+        masked = self._dump_pair(*self._mask(unmasked))
+        result = ObjectDiff(
+            identity,
             # A renamed object's old text is listed under its old name.
-            before="" if pair.renamed_from is not None else before,
-            after=after,
+            old_yaml="" if original.renamed_from else masked.old_yaml,
+            new_yaml=masked.new_yaml,
             unmasked=unmasked,
-            change=change,
-            exposes_secret=change is not None and self._exposes_secret(unmasked),
-            is_approximate=is_approximate,
-            original=pair if filtered.has_ignored_changes else None,
+            original=original if filtered.has_ignored_changes else None,
+        )
+
+        if masked.old_yaml != masked.new_yaml:
+            action, notes = self._classify_visible_change(unmasked, masked)
+        elif not is_equal(unmasked.before, unmasked.after):
+            action, notes = Action.MODIFY, [_MASKED_NOTE]
+        elif filtered.has_ignored_changes or self._unstable.make_notes(identity):
+            action, notes = Action.NO_OP, []  # the report lists ignored and random differences
+        else:
+            return result
+
+        change = replace(
+            self._make_change(original, action, notes),
+            immutable_fields=_find_immutable(unmasked) if action is Action.MODIFY else (),
+            is_suppressed=filtered.has_ignored_changes,
+        )
+        change, text_diff = self._add_diff(change, original, masked)
+        return replace(
+            result,
+            change=_assess_impact(change, original),
+            exposes_secret=self._exposes_secret(unmasked),
+            is_approximate=text_diff.approximate,
         )
 
     def describe_unchanged(self, diff: ObjectDiff) -> ResourceChange:
-        """Return a change for an object whose manifest stays the same."""
-        pair = diff.unmasked
-        masked = self._mask(pair)
-        return self._describe(pair, pair, masked, (diff.before, diff.after), is_masked_change=False)
+        """Return a no-op change for an object whose manifest stays the same."""
+        change = self._make_change(diff.unmasked, Action.NO_OP, notes=[])
+        return replace(change, before=diff.old_yaml, after=diff.new_yaml)
 
-    def _mask(self, pair: Pair) -> _MaskedPair:
-        """Mask both versions of an object. In the new version, mark each secret that changed."""
-        old = self._secrets.mask_manifest(pair.before)
-        new = self._secrets.mask_manifest(pair.after)
-        new = annotate_changes(self._secrets, pair.before, pair.after, old, new)
+    def _classify_visible_change(
+        self, unmasked: Pair, masked: _MaskedPair
+    ) -> tuple[Action, list[str]]:
+        """Return the action and the notes for an object whose masked YAML changes."""
+        if masked.old is None or masked.new is None:
+            if unmasked.identity in self._unstable.objects:  # only some renders contain the object
+                return Action.NO_OP, []
+            return (Action.DELETE if masked.new is None else Action.ADD), []
+        if unmasked.renamed_from is not None:
+            return Action.ADD, []
 
-        if pair.identity.title in self._options.unrendered_inputs:
-            old, new = omit_unchanged_inputs(old, new)
-        return _MaskedPair(old, new)
+        kind = unmasked.identity.group_kind
+        minor_changes = classify_minor_changes(kind, masked.old, masked.new)
+        notes = [minor_change.value for minor_change in minor_changes]
+        if not has_no_effect(minor_changes):
+            return Action.MODIFY, notes
 
-    def _exposes_secret(self, pair: Pair) -> bool:
-        """Return whether the change adds a secret to an object that isn't a Secret."""
-        if is_secret_manifest(pair.after) or not (secrets := self._list_secrets(pair.after)):
-            return False
-        return not secrets <= self._list_secrets(pair.before)
+        # Confirm a no-op with the real values, because two different keys can have the same mask.
+        if has_no_effect(classify_minor_changes(kind, unmasked.before or {}, unmasked.after or {})):
+            return Action.NO_OP, notes
+        return Action.MODIFY, [_MASKED_NOTE]
 
-    def _list_secrets(self, value: KubeObject | None) -> set[str]:
-        """Return the masked texts of an object, except for those that are encrypted."""
-        masked = self._secrets.mask_manifest(value)
-        secrets = set[str]()
-        for path in () if masked is value else find_differences(value, masked):
-            text = str(get_at(value, path))
-            if _is_encrypted(path, text):
-                continue
-            spans = self._secrets.find_spans(text) or [(0, len(text))]
-            secrets.update(text[start:end] for start, end in spans)
-        return secrets
-
-    def _dump(self, value: KubeObject | None) -> str:
-        return "" if value is None else self._writer.dump(value)
-
-    def _describe(
-        self,
-        pair: Pair,
-        unmasked: Pair,
-        masked: _MaskedPair,
-        documents: tuple[str, str],
-        is_masked_change: bool,
-    ) -> ResourceChange:
-        """Return the change with its action and its facts. `documents` is the old and new YAML."""
-        if is_masked_change:
-            action, notes = Action.MODIFY, [_MASKED_NOTE]
-        else:
-            action, notes = self._choose_action(
-                unmasked, masked, is_yaml_equal=documents[0] == documents[1]
-            )
-        notes += [*_list_lifecycle_notes(pair), *self._unstable.make_notes(pair.identity)]
-        manifest, mask = pair.after or pair.before or {}, self._secrets.mask_title
+    def _make_change(self, pair: Pair, action: Action, notes: list[str]) -> ResourceChange:
+        """Return a change without YAML or diff. Names and notes can hold secrets, so mask them."""
+        notes = [*notes, *_list_lifecycle_notes(pair), *self._unstable.make_notes(pair.identity)]
+        manifest = pair.after or pair.before or {}
+        mask = self._secrets.mask_title
         return ResourceChange(
             kind=pair.identity.kind,
             name=mask(pair.identity.name),
             action=action,
             namespace=mask(pair.identity.namespace),
             api_version=str(manifest.get("apiVersion", "")),
-            before=documents[0],
-            after=documents[1],
             notes=tuple(map(mask, notes)),
             result_kind=_RESULT_KIND,
-            immutable_fields=_find_immutable(unmasked) if action is Action.MODIFY else (),
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
             is_regenerated=_is_regenerated(pair),
         )
 
-    def _choose_action(
-        self, pair: Pair, masked: _MaskedPair, *, is_yaml_equal: bool
-    ) -> tuple[Action, list[str]]:
-        """Return the action, and notes that classify the modification."""
-        before, after = masked.before, masked.after
-        if before is None or after is None:
-            if pair.identity in self._unstable.objects:  # only some renders contain the object
-                return Action.NO_OP, []
-            return (Action.DELETE if after is None else Action.ADD), []
-        if is_yaml_equal:
-            return Action.NO_OP, []
-        if pair.renamed_from is not None:
-            return Action.ADD, []
-        kind = pair.identity.group_kind
-        notes = classify_minor_changes(kind, before, after)
-        if not _has_no_effect(notes):
-            return Action.MODIFY, notes
-        # Two different keys can have the same mask.
-        if _has_no_effect(classify_minor_changes(kind, pair.before or {}, pair.after or {})):
-            return Action.NO_OP, notes
-        return Action.MODIFY, [_MASKED_NOTE]
-
     def _add_diff(
         self, change: ResourceChange, pair: Pair, masked: _MaskedPair
-    ) -> tuple[ResourceChange, bool]:
-        """Add the fields, the diff and the impact. Also return whether the diff is approximate."""
-        old, new, notes = masked.before, masked.after, change.notes
-        if unified := unify_line_endings(old, new):
-            (old, new), notes = unified, (*notes, LINE_ENDINGS)
-            change = replace(change, before=self._dump(old), after=self._dump(new))
-        before, after = change.before, change.after
-        if decoded := _decode_binary_data(old, new):  # `change.before` and `.after` stay encoded
-            (old, new), notes = decoded, (*notes, _DECODED_NOTE)
-            before, after = self._dump(old), self._dump(new)
+    ) -> tuple[ResourceChange, TextDiff]:
+        """Return the change with its YAML, changed fields and diff text, and the diff itself."""
+        notes = list(change.notes)
+        # A switch between CRLF and LF would make every line of an embedded file differ.
+        if unified := unify_line_endings(masked.old, masked.new):
+            masked = self._dump_pair(*unified)
+            notes.append(_LINE_ENDINGS_NOTE)
+
+        # The diff shows `binaryData` as text, while the change's YAML stays encoded.
+        shown = masked
+        if decoded := _decode_binary_data(masked.old, masked.new):
+            shown = self._dump_pair(*decoded)
+            notes.append(_DECODED_NOTE)
+
         fields: tuple[FieldChange, ...] = ()
-        if old and new:
-            immutable = [tuple(path.split(".")) for path in change.immutable_fields]
+        if shown.old and shown.new:
+            locate = self._writer.locate
             fields = find_field_changes(
-                self._writer.locate(old), self._writer.locate(new), immutable
+                locate(shown.old), locate(shown.new), list_immutable_paths(change)
             )
-        mask = self._secrets.mask_title
+
+        old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
+        new_title = self._secrets.mask_title(pair.identity.title)
         has_context = pair.identity.title not in self._options.without_context
         diff = diff_texts(
-            "" if pair.renamed_to else before,  # a rename's diff is shown under the new name
-            after,
-            names=(
-                f"{mask((pair.renamed_from or pair.identity).title)} (current)",
-                f"{mask(pair.identity.title)} (proposed)",
-            ),
+            "" if pair.renamed_to else shown.old_yaml,  # a rename is shown under the new name
+            shown.new_yaml,
+            names=(f"{old_title} (current)", f"{new_title} (proposed)"),
             context=self._options.context if has_context else 0,
             fields=fields,
         )
-        change = assess_change(replace(change, notes=notes, fields=fields, diff=diff.text))
+
+        change = replace(
+            change,
+            before=masked.old_yaml,
+            after=masked.new_yaml,
+            notes=tuple(notes),
+            fields=fields,
+            diff=diff.text,
+        )
         if change.action is not Action.NO_OP:
             change = replace(change, additions=diff.additions, deletions=diff.deletions)
-        if change.action is Action.ADD and _is_load_balancer(pair):
-            change = replace(change, impact=Impact.ACCESS)
-        return change, diff.approximate
+        return change, diff
+
+    def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:
+        """Return the masked old and new version. The new one marks each secret that changed."""
+        old = self._secrets.mask_manifest(pair.before)
+        new = self._secrets.mask_manifest(pair.after)
+        new = annotate_changes(
+            self._secrets, pair.before, pair.after, masked_old=old, masked_new=new
+        )
+
+        if pair.identity.title in self._options.unrendered_inputs:
+            old, new = omit_unchanged_inputs(old, new)
+        return old, new
+
+    def _dump_pair(self, old: KubeObject | None, new: KubeObject | None) -> _MaskedPair:
+        return _MaskedPair(old, new, old_yaml=self._dump(old), new_yaml=self._dump(new))
+
+    def _dump(self, manifest: KubeObject | None) -> str:
+        return "" if manifest is None else self._writer.dump(manifest)
+
+    def _exposes_secret(self, pair: Pair) -> bool:
+        if is_secret_manifest(pair.after):
+            return False
+        new_secrets = self._list_plaintext_secrets(pair.after)
+        return bool(new_secrets and new_secrets - self._list_plaintext_secrets(pair.before))
+
+    def _list_plaintext_secrets(self, manifest: KubeObject | None) -> set[str]:
+        masked = self._secrets.mask_manifest(manifest)
+        if masked is manifest:  # nothing was masked
+            return set()
+
+        secrets = set[str]()
+        for path in find_differences(manifest, masked):
+            text = str(get_at(manifest, path))
+            if _is_encrypted(path, text):
+                continue
+            # If the text alone reveals no secret, it was masked as a whole because of its field.
+            spans = self._secrets.find_spans(text) or [(0, len(text))]
+            secrets.update(text[start:end] for start, end in spans)
+        return secrets
 
 
-def _has_no_effect(notes: list[str]) -> bool:
-    return bool(notes) and NO_EFFECT_NOTES.issuperset(notes)
+def list_immutable_paths(change: ResourceChange) -> list[tuple[str, ...]]:
+    """Return the change's immutable fields as paths, such as `("spec", "selector")`."""
+    return [tuple(dotted.split(".")) for dotted in change.immutable_fields]
+
+
+def _is_encrypted(path: FieldPath, text: str) -> bool:
+    """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
+    return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
 
 
 def _find_immutable(pair: Pair) -> tuple[str, ...]:
     """Return the changed fields of an update that Kubernetes refuses to change."""
-    kind, before, after = pair.identity.group_kind, pair.before or {}, pair.after or {}
+    kind = pair.identity.group_kind
+    old, new = pair.before or {}, pair.after or {}
     # Hooks and objects with `generateName` are created anew, so immutable fields don't matter.
-    if read_hook_phases(after) or has_generated_name(pair.identity):
+    if read_hook_phases(new) or has_generated_name(pair.identity):
         return ()
-    if not find_immutable_changes(kind, before, after):
+    if not find_immutable_changes(kind, old, new):
         return ()
     # Check again, so that `1Gi` to `1024Mi` doesn't count as a change.
-    before, after = normalize_quantities(before, kind), normalize_quantities(after, kind)
-    return tuple(find_immutable_changes(kind, before, after))
+    old, new = normalize_quantities(old, kind), normalize_quantities(new, kind)
+    return tuple(find_immutable_changes(kind, old, new))
 
 
 def _is_regenerated(pair: Pair) -> bool:
+    """Return whether the object is replaced by one whose name has another kustomize hash."""
     if pair.renamed_to is None or pair.identity.kind not in ("ConfigMap", "Secret"):
         return False
     old_name, new_name = pair.identity.name, pair.renamed_to.name
@@ -269,29 +299,36 @@ def _is_regenerated(pair: Pair) -> bool:
     return is_renamed and KUSTOMIZE_HASH.sub("", old_name) == KUSTOMIZE_HASH.sub("", new_name)
 
 
-def _is_load_balancer(pair: Pair) -> bool:
-    is_service = pair.identity.kind == "Service"
-    return is_service and get_map(pair.after, "spec").get("type") == "LoadBalancer"
+def _assess_impact(change: ResourceChange, pair: Pair) -> ResourceChange:
+    change = assess_change(change)
+    # A new load balancer makes a workload reachable from outside the cluster.
+    is_new_service = change.action is Action.ADD and pair.identity.kind == "Service"
+    if is_new_service and get_map(pair.after, "spec").get("type") == "LoadBalancer":
+        return replace(change, impact=Impact.ACCESS)
+    return change
 
 
 def _decode_binary_data(
-    before: KubeObject | None, after: KubeObject | None
+    old: KubeObject | None, new: KubeObject | None
 ) -> tuple[KubeObject, KubeObject] | None:
     """Decode the changed `binaryData` of both masked objects. Return None if nothing is decoded."""
-    if not (before and after):
+    if not (old and new):
         return None
-    old, new = get_map(before, "binaryData"), get_map(after, "binaryData")
+    old_data, new_data = get_map(old, "binaryData"), get_map(new, "binaryData")
     old_decoded, new_decoded = {}, {}
-    for key in old.keys() & new.keys():
-        old_encoded, new_encoded = str(old[key]), str(new[key])
+    for key in old_data.keys() & new_data.keys():
+        old_encoded, new_encoded = str(old_data[key]), str(new_data[key])
         old_text, new_text = decode_for_display(old_encoded), decode_for_display(new_encoded)
         if not old_text or not new_text or old_text == new_text:
             continue
+        # Decoding would hide a change of the encoding, such as from base64 to gzipped base64.
         if describe_encoding(old_encoded) == describe_encoding(new_encoded):
             old_decoded[key], new_decoded[key] = old_text, new_text
     if not old_decoded:
         return None
-    return before | {"binaryData": old | old_decoded}, after | {"binaryData": new | new_decoded}
+    return old | {"binaryData": old_data | old_decoded}, new | {
+        "binaryData": new_data | new_decoded
+    }
 
 
 def _list_lifecycle_notes(pair: Pair) -> Iterator[str]:
@@ -306,7 +343,7 @@ def _list_lifecycle_notes(pair: Pair) -> Iterator[str]:
         yield f"not validated: its {names} {verb} created by this change"
 
 
-def _describe_rename(direction: str, other: Identity, identity: Identity) -> str:
+def _describe_rename(direction: Literal["to", "from"], other: Identity, identity: Identity) -> str:
     """Return a note such as `renamed to web` or `moved from namespace shop`."""
     if other.name != identity.name:
         return f"renamed {direction} {other.name}"

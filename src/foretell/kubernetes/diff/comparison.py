@@ -1,12 +1,16 @@
-"""Compare the manifests of two renders, object by object."""
+"""Compare the current and the proposed manifests, object by object.
+
+`compare` runs the steps of this package: read both renders, pair their objects, diff each pair, and
+predict its effect on the cluster. The result has masked text for reports, and real values for
+policy rules. `make_kind_result` and `collect_warnings` convert it to the result of a plan.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
-from foretell.kubernetes.diff.changes import Differ, ObjectDiff
+from foretell.kubernetes.diff.changes import Differ, ObjectDiff, list_immutable_paths
 from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import summarize_titles
+from foretell.kubernetes.diff.identity import KubeObject, summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
@@ -30,16 +34,17 @@ _NEW_TARGET_NOTE = "new target"
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The differences between the current and the proposed side.
+    """The differences between the current and the proposed manifests.
 
-    `current` and `proposed` are canonical YAML. Secrets, ignored differences and random
-    values are replaced with markers. `changes` lists the changed objects, sorted by identity.
-
-    `suppressed` counts objects with only ignored differences. `diagnostics` are about those for
-    which it is unknown whether they change. `empty` is true if neither side has an object.
-
-    `objects` is the proposed side with all its secrets. Use it for a keyed digest only. Never show
-    or store it. The same goes for `unmasked`, which is for rules.
+    Attributes:
+        current, proposed: Canonical YAML, with markers in place of secrets, ignored differences
+            and random values.
+        changes: The changed objects, sorted by identity.
+        suppressed: The number of objects that have only ignored differences.
+        diagnostics: The objects for which it is unknown whether they change, with the reasons.
+        empty: Neither render has an object.
+        objects: The proposed objects with their secrets, for a keyed digest. Never show or store.
+        unmasked: The real values, for policy rules. Never show or store.
     """
 
     current: str
@@ -50,7 +55,7 @@ class Comparison:
     diagnostics: tuple[Diagnostic, ...] = ()
     deletes_everything: bool = False
     empty: bool = False
-    objects: tuple[dict[str, Any], ...] = field(default=(), repr=False)
+    objects: tuple[KubeObject, ...] = field(default=(), repr=False)
     unmasked: Unmasked | None = field(default=None, repr=False, compare=False)
 
     @property
@@ -93,86 +98,100 @@ def compare(
 ) -> Comparison:
     """Compare two renders. Each is a YAML stream, or a list of named streams.
 
-    The secrets in both renders are added to `secrets`, and all of them are masked. `deployers`
-    decide what happens to each object. Without them, the annotations of any tool can keep an
-    object. Raises InvalidRequest with the document, source and line if one can't be parsed.
+    Args:
+        secrets: The secrets to mask. Those in both renders are added to it.
+        deployers: The Flux Kustomizations, HelmReleases or Argo CD Applications that deploy the
+            objects. Their settings decide, for example, whether a removed object is pruned.
+            Without them, the annotations of any tool can keep an object.
+
+    Raises:
+        InvalidRequest: A document can't be parsed. The message has its source and line.
     """
     options = options or CompareOptions()
     secrets = secrets or Secrets(options.names)
+    deployers = deployers or Deployers()
+
     sides = read_sides(current, proposed, options, secrets)
     pairs = pair_objects(sides.old, sides.new, sides.uncertain.keys())
     differ = Differ(options, sides)
-    deployers = deployers or Deployers()
-    diffs, deployer_warnings = deployers.predict(
-        [differ.diff(pair) for pair in pairs], differ, sides
-    )
-    unmasked = _collect_unmasked(diffs, secrets)
-    masked_changes = (diff.change for diff in diffs if diff.change is not None)
-    changes = tuple(
-        raise_impact(change, values.fields)
-        for change, values in zip(masked_changes, unmasked.changes, strict=True)
-    )
-    if any(diff.original for diff in diffs):  # ignored differences are deployed, so rules see them
-        originals = [replace(diff, unmasked=diff.original or diff.unmasked) for diff in diffs]
-        unmasked = _collect_unmasked(originals, secrets)
-    variants = (make_variant(key, sides.old.get(key), value) for key, value in sides.variants)
-    unmasked = replace(unmasked, variants=tuple(variants))
-    redacted_secrets = _find_redacted_secrets(sides)
-    uncertain = [
-        Diagnostic(Reason.NOT_COMPARABLE, f"it {verb_phrase}", secrets.mask_title(identity.title))
-        for identity, verb_phrase in sorted(sides.uncertain.items())
-    ]
-    diagnostics = tuple(
+    diffs = [differ.diff(pair) for pair in pairs]
+    diffs, deployer_warnings = deployers.predict(diffs, differ, sides)
+    changes, unmasked = _collect_changes(diffs, sides)
+
+    redacted_titles = _find_redacted_secrets(sides)
+    redacted = [
         Diagnostic(Reason.NOT_COMPARABLE, "Argo CD hides its values", secrets.mask_title(title))
-        for title in redacted_secrets
-    )
+        for title in redacted_titles
+    ]
+    uncertain = [
+        Diagnostic(Reason.NOT_COMPARABLE, f"it {reason}", secrets.mask_title(identity.title))
+        for identity, reason in sorted(sides.uncertain.items())
+    ]
     warnings = (
         *sides.warnings,
         *deployer_warnings,
-        *_describe_redacted_secrets(redacted_secrets),
+        *_describe_redacted_secrets(redacted_titles),
         *describe_diagnostics(uncertain),
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
         *sides.unstable.make_warnings(),
-        *(
-            f"{diff.identity.title}: a smaller diff than the one shown may exist"
-            for diff in diffs
-            if diff.is_approximate
-        ),
+        *_describe_approximate_diffs(diffs),
     )
+
+    # Objects that leave a Helm release aren't in `sides.new`, although the chart renders them.
+    renders_nothing = not sides.new and not deployers.leaving
     return Comparison(
-        current=_join_documents(diff.before for diff in diffs),
-        proposed=_join_documents(diff.after for diff in diffs),
+        current=_join_documents(diff.old_yaml for diff in diffs),
+        proposed=_join_documents(diff.new_yaml for diff in diffs),
         changes=changes,
         warnings=tuple(map(secrets.mask_title, warnings)),
         suppressed=sum(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),
-        diagnostics=(*diagnostics, *uncertain),
-        # The chart still renders the objects that leave its release.
-        deletes_everything=not (sides.new or deployers.leaving) and are_all_deleted(changes),
+        diagnostics=(*redacted, *uncertain),
+        deletes_everything=renders_nothing and are_all_deleted(changes),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
         unmasked=unmasked,
     )
 
 
-def _collect_unmasked(diffs: Sequence[ObjectDiff], secrets: Secrets) -> Unmasked:
-    """Return the real objects behind the `current`, `proposed` and `changes` of a comparison."""
-    return Unmasked(
-        current=[diff.unmasked.before for diff in diffs if diff.before],
-        proposed=[diff.unmasked.after for diff in diffs if diff.after],
-        changes=tuple(
-            _make_change_values(diff.unmasked, diff.change) for diff in diffs if diff.change
+def _collect_changes(
+    diffs: Sequence[ObjectDiff], sides: Sides
+) -> tuple[tuple[ResourceChange, ...], Unmasked]:
+    """Return the masked changes for reports, and the real values for policy rules.
+
+    Ignored differences are still deployed, so policy rules get them. They don't affect the impact.
+    """
+    changes = []
+    change_values = []
+    for diff in diffs:
+        if diff.change is None:
+            continue
+        values = _make_change_values(diff.unmasked, diff.change)
+        # A mask can cover a field's name, so the real fields may have a higher impact.
+        changes.append(raise_impact(diff.change, values.fields))
+        if diff.original:
+            values = _make_change_values(diff.original, diff.change)
+        change_values.append(values)
+
+    unmasked = Unmasked(
+        current=[(diff.original or diff.unmasked).before for diff in diffs if diff.old_yaml],
+        proposed=[(diff.original or diff.unmasked).after for diff in diffs if diff.new_yaml],
+        changes=tuple(change_values),
+        secrets=sides.secrets.list_values(),
+        variants=tuple(
+            make_variant(identity, sides.old.get(identity), manifest)
+            for identity, manifest in sides.variants
         ),
-        secrets=secrets.list_values(),
     )
+    return tuple(changes), unmasked
 
 
 def _make_change_values(pair: Pair, change: ResourceChange) -> ChangeValues:
     fields: tuple[FieldChange, ...] = ()
     if pair.before and pair.after:
-        immutable = [tuple(path.split(".")) for path in change.immutable_fields]
+        immutable = list_immutable_paths(change)
         fields = find_field_changes(LocatedValue(pair.before), LocatedValue(pair.after), immutable)
     return ChangeValues(
         pair.identity.name,
@@ -214,13 +233,11 @@ def _describe_redacted_secrets(titles: list[str]) -> Iterator[str]:
 
 def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
     """Yield a warning if objects seem to move because only one side sets their namespace."""
-    moved = [
-        pair.renamed_from
-        for pair in pairs
-        if pair.renamed_from is not None
-        and pair.renamed_from.namespace != pair.identity.namespace
-        and not (pair.renamed_from.namespace and pair.identity.namespace)
-    ]
+    moved = []
+    for pair in pairs:
+        old, new = pair.renamed_from, pair.identity
+        if old is not None and bool(old.namespace) != bool(new.namespace):
+            moved.append(old)
     if moved:
         yield (
             f"only one side sets the namespace of {summarize_titles(moved)}: set the"
@@ -234,25 +251,27 @@ def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[str]:
         yield f"a secret is readable in {summarize_titles(identities)}; it is masked in this report"
 
 
-# Results for agents
+def _describe_approximate_diffs(diffs: list[ObjectDiff]) -> Iterator[str]:
+    for diff in diffs:
+        if diff.is_approximate:
+            yield f"{diff.identity.title}: a smaller diff than the one shown may exist"
 
 
 def make_kind_result(
     kind: Kind, comparison: Comparison, hmac_key: Key, *, is_new_target: bool = False
 ) -> KindResult:
-    """Return the comparison as an agent's result of one kind.
+    """Return the comparison as a plan result. `kind` is its type, such as `manifest`.
 
     Set `is_new_target` if the current state is unknown: added objects are then tagged `new target`.
     The content hash is an HMAC because it covers secrets, which may be short enough to guess.
     """
-    changes = (replace(change, result_kind=kind) for change in comparison.changes)
-    if is_new_target:
-        changes = (
-            replace(change, notes=(*change.notes, _NEW_TARGET_NOTE))
-            if change.action is Action.ADD
-            else change
-            for change in changes
-        )
+    changes = []
+    for change in comparison.changes:
+        notes = change.notes
+        if is_new_target and change.action is Action.ADD:
+            notes = (*notes, _NEW_TARGET_NOTE)
+        changes.append(replace(change, result_kind=kind, notes=notes))
+
     return KindResult(
         kind=kind,
         current=comparison.current,
@@ -270,7 +289,10 @@ def make_kind_result(
 
 
 def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
-    """Return the warnings without a diagnostic. `subject` is a phrase such as "the chart"."""
+    """Return the warnings for a plan, except those that repeat one of the diagnostics.
+
+    `subject` names the source of the manifests, such as "the chart".
+    """
     diagnostics = set(describe_diagnostics(comparison.diagnostics))
     warnings = [warning for warning in comparison.warnings if warning not in diagnostics]
     if comparison.suppressed:

@@ -7,11 +7,8 @@ API reference calls these fields "immutable" or says that they "cannot be update
 from typing import Any
 
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
-from foretell.kubernetes.diff.minor_changes import (
-    MAP_FIELDS,
-    parse_quantity,
-    remove_empty_fields,
-)
+from foretell.kubernetes.diff.minor_changes import MAP_FIELDS, remove_empty_fields
+from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
 
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {

@@ -1,80 +1,83 @@
-"""Recognize changes that have no effect on a cluster, or a small one."""
+"""Recognize changes that have no effect on a cluster, or a small one.
 
-import re
+Each type of minor change has a note for the report, and a normalizer that erases such a change. If
+the old and new object are equal after normalization, the change gets the notes of the normalizers
+that were needed. For example, `cpu: 0.5` to `cpu: 500m` gets the note `equal quantity`.
+"""
+
 from collections.abc import Callable, Iterable
-from decimal import Decimal
+from enum import Enum
 from typing import Any
 
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
+from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.text.nested import (
-    FieldPath,
-    find_by_pointer,
-    get_at,
     is_equal,
     map_strings,
-    replace_at,
-)
-
-EQUAL_QUANTITY = "equal quantity"
-STATUS = "status"
-EMPTY_FIELDS = "empty fields"
-REORDERED = "reordered"
-WHITE_SPACE = "white space"
-LINE_ENDINGS = "line endings"
-LABELS = "labels"
-POD_METADATA = "pod metadata"
-
-NO_EFFECT_NOTES = frozenset({EQUAL_QUANTITY, STATUS, EMPTY_FIELDS})
-"""Changes without effect: the API server ignores a manifest's status and doesn't store nulls."""
-
-_LEAST_SPECIFIC_FIRST = (
-    WHITE_SPACE,
-    REORDERED,
-    POD_METADATA,
-    LABELS,
-    EMPTY_FIELDS,
-    STATUS,
-    EQUAL_QUANTITY,
 )
 
 
-def classify_minor_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
-    """Return a note, such as `reordered`, for each type of minor change between two objects.
+class MinorChange(Enum):
+    """The types of minor changes, from the most specific to the vaguest. The value is the note."""
 
-    Return [] if the objects also differ in any other way.
-    """
-    normalizers: dict[str, Callable[[KubeObject], Any]] = {
-        EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
-        STATUS: lambda value: _remove_status(value, kind),
-        EMPTY_FIELDS: lambda value: remove_empty_fields(value, kind),
-        LABELS: lambda value: _remove_labels(value, kind),
-        POD_METADATA: lambda value: _remove_pod_metadata(value, kind),
-        WHITE_SPACE: _remove_white_space,
-        REORDERED: _sort_lists,
+    EQUAL_QUANTITY = "equal quantity"
+    STATUS = "status"
+    EMPTY_FIELDS = "empty fields"
+    LABELS = "labels"
+    POD_METADATA = "pod metadata"
+    REORDERED = "reordered"
+    WHITE_SPACE = "white space"
+
+
+_WITHOUT_EFFECT = frozenset(
+    {MinorChange.EQUAL_QUANTITY, MinorChange.STATUS, MinorChange.EMPTY_FIELDS}
+)
+"""The API server parses quantities, ignores a manifest's status, and doesn't store empty fields."""
+
+
+def classify_minor_changes(kind: GroupKind, old: KubeObject, new: KubeObject) -> list[MinorChange]:
+    """Return the minor changes between two objects, or [] if they also differ in any other way."""
+    # These run from top to bottom. Sorting is last, because the others can change the sort order.
+    normalizers: dict[MinorChange, Callable[[KubeObject], KubeObject]] = {
+        MinorChange.EQUAL_QUANTITY: lambda value: normalize_quantities(value, kind),
+        MinorChange.STATUS: lambda value: _remove_status(value, kind),
+        MinorChange.EMPTY_FIELDS: lambda value: remove_empty_fields(value, kind),
+        MinorChange.LABELS: lambda value: _remove_labels(value, kind),
+        MinorChange.POD_METADATA: lambda value: _remove_pod_metadata(value, kind),
+        MinorChange.WHITE_SPACE: _remove_white_space,
+        MinorChange.REORDERED: _sort_lists,
     }
 
-    def is_equal_ignoring(notes: Iterable[str]) -> bool:
-        old, new = before, after
-        for note in notes:
-            old, new = normalizers[note](old), normalizers[note](new)
-        return is_equal(old, new)
+    def is_equal_ignoring(changes: Iterable[MinorChange]) -> bool:
+        normalized_old, normalized_new = old, new
+        for change in changes:
+            normalized_old = normalizers[change](normalized_old)
+            normalized_new = normalizers[change](normalized_new)
+        return is_equal(normalized_old, normalized_new)
 
-    if not is_equal_ignoring(normalizers):
+    needed = list(normalizers)
+    if not is_equal_ignoring(needed):
         return []
-    # Drop each note that isn't needed to explain the difference. Vague notes are dropped first, so
+
+    # Drop each type that isn't needed to explain the difference. Vague types are dropped first, so
     # an extra space in a label is noted as `labels` and not `white space`.
-    needed_notes = list(normalizers)
-    for note in _LEAST_SPECIFIC_FIRST:
-        without_note = [other for other in needed_notes if other != note]
-        if is_equal_ignoring(without_note):
-            needed_notes = without_note
-    return needed_notes
+    for change in reversed(MinorChange):
+        others = [other for other in needed if other is not change]
+        if is_equal_ignoring(others):
+            needed = others
+    return needed
+
+
+def has_no_effect(changes: list[MinorChange]) -> bool:
+    """Return whether a result of `classify_minor_changes` leaves the cluster as it is."""
+    return bool(changes) and _WITHOUT_EFFECT.issuperset(changes)
 
 
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the status from built-in kinds. A custom kind may store the applied status."""
     group, _ = kind
-    if "." in group and not group.endswith(".k8s.io"):
+    is_custom = "." in group and not group.endswith(".k8s.io")
+    if is_custom:
         return value
     return {key: item for key, item in value.items() if key != "status"}
 
@@ -169,8 +172,7 @@ def remove_empty_fields(value: KubeObject, kind: GroupKind) -> KubeObject:
     return result
 
 
-def _strip_empty(value: Any, parent_key: str = "") -> Any:
-    """Remove empty fields at any depth."""
+def _strip_empty(value: Any, parent_key: str | None = None) -> Any:
     if isinstance(value, list):
         return [_strip_empty(item) for item in value]
     if not isinstance(value, dict):
@@ -179,80 +181,8 @@ def _strip_empty(value: Any, parent_key: str = "") -> Any:
     return {key: item for key, item in items.items() if not _is_empty(item, key, parent_key)}
 
 
-def _is_empty(item: Any, key: str, parent: str) -> bool:
+def _is_empty(value: object, key: str, parent: str | None) -> bool:
     """Return whether the API server treats this value of `parent.key` like a missing field."""
-    if item is None:
+    if value is None:
         return parent not in MAP_FIELDS
-    return item == [] or (item == {} and (key in MAP_FIELDS or key in _ALWAYS_PRESENT))
-
-
-# Quantities
-#
-# `0.5` and `500m`, and `1Gi` and `1024Mi`, are equal where Kubernetes reads a resource quantity.
-# Sources: `k8s.io/apimachinery/pkg/api/resource/quantity.go`, and the API reference for the fields.
-
-_QUANTITY = re.compile(
-    r"([+-]?(?:[0-9]{1,40}(?:\.[0-9]{0,40})?|\.[0-9]{1,40}))"
-    r"(?:([KMGTPE]i)|([numkMGTPE])|[eE]([+-]?[0-9]{1,3}))?"
-)
-_BINARY_EXPONENTS = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
-_DECIMAL_EXPONENTS = {"n": -9, "u": -6, "m": -3, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
-
-_GROUPS_WITH_QUANTITIES = frozenset({"", "apps", "batch", "autoscaling", "policy", "node.k8s.io"})
-_POD_SPECS = (
-    "/spec",
-    "/spec/template/spec",
-    "/spec/jobTemplate/spec/template/spec",
-    "/template/spec",
-)
-_POD_QUANTITIES = (
-    "/containers/*/resources/*/*",
-    "/initContainers/*/resources/*/*",
-    "/ephemeralContainers/*/resources/*/*",
-    "/resources/*/*",
-    "/overhead/*",
-    "/volumes/*/emptyDir/sizeLimit",
-    "/volumes/*/ephemeral/volumeClaimTemplate/spec/resources/*/*",
-    "/containers/*/env/*/valueFrom/resourceFieldRef/divisor",
-)
-_POD_POINTERS = tuple(spec + field for spec in _POD_SPECS for field in _POD_QUANTITIES)
-_OTHER_POINTERS: dict[GroupKind, tuple[str, ...]] = {
-    ("", "PersistentVolume"): ("/spec/capacity/*",),
-    ("", "ResourceQuota"): ("/spec/hard/*",),
-    ("", "LimitRange"): ("/spec/limits/*/*/*",),
-    ("apps", "StatefulSet"): ("/spec/volumeClaimTemplates/*/spec/resources/*/*",),
-    ("autoscaling", "HorizontalPodAutoscaler"): (
-        "/spec/metrics/*/*/target/value",
-        "/spec/metrics/*/*/target/averageValue",
-        "/spec/metrics/*/*/targetValue",  # v2beta1
-        "/spec/metrics/*/*/targetAverageValue",
-    ),
-    ("node.k8s.io", "RuntimeClass"): ("/overhead/podFixed/*",),
-}
-
-
-def parse_quantity(value: Any) -> Decimal | None:
-    """Return the number that a quantity such as `500m` stands for, or None if it isn't one."""
-    if isinstance(value, bool) or not isinstance(value, str | int | float):
-        return None
-    match = _QUANTITY.fullmatch(str(value))
-    if match is None:
-        return None
-    number, binary, decimal, exponent = match.groups()
-    if binary:
-        return Decimal(number) * Decimal(1024) ** _BINARY_EXPONENTS[binary]
-    return Decimal(number).scaleb(_DECIMAL_EXPONENTS[decimal] if decimal else int(exponent or 0))
-
-
-def normalize_quantities(value: Any, kind: GroupKind) -> Any:
-    """Return `value` with its quantities in canonical form. Custom kinds are left unchanged."""
-    group, _ = kind
-    if group not in _GROUPS_WITH_QUANTITIES:
-        return value
-    pointers = (*_POD_POINTERS, *_OTHER_POINTERS.get(kind, ()))
-    paths = (path for pointer in pointers for path in find_by_pointer(value, pointer))
-    quantities = {path: parse_quantity(get_at(value, path)) for path in paths}
-    changes: dict[FieldPath, Any] = {
-        path: str(number.normalize()) for path, number in quantities.items() if number is not None
-    }
-    return replace_at(value, changes) if changes else value
+    return value == [] or (value == {} and (key in MAP_FIELDS or key in _ALWAYS_PRESENT))

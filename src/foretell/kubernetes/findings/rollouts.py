@@ -5,11 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from foretell.kubernetes.diff.immutable import remove_defaults
-from foretell.kubernetes.diff.minor_changes import (
-    normalize_quantities,
-    parse_quantity,
-    remove_empty_fields,
-)
+from foretell.kubernetes.diff.minor_changes import remove_empty_fields
+from foretell.kubernetes.diff.quantities import normalize_quantities, parse_quantity
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.links import Link, list_links, list_mounts
 from foretell.kubernetes.findings.pods import (

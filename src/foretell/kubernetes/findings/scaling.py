@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 from typing import Any
 
-from foretell.kubernetes.diff.minor_changes import parse_quantity
+from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
