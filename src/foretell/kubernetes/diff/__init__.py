@@ -1,9 +1,13 @@
 """Compare Kubernetes manifests, object by object, without showing secrets.
 
-Start with `compare` in `comparison.py`. It reads both sides (`sides.py`), pairs their objects
-(`pairing.py`), describes each change (`changes.py`) and predicts its effect (`deployers.py`).
+`compare` takes the rendered YAML of two revisions. `make_kind_result` and `collect_warnings` turn
+its result into that of a plan. Start reading at `comparison.py`, which runs these steps:
 
-An agent that renders manifests passes the result to `make_kind_result` and `collect_warnings`.
+1. `sides.py` parses both revisions (`manifests.py`), and removes differences that aren't changes:
+   random names (`naming.py`), random values (`unstable.py`) and server defaults (`live.py`).
+2. `pairing.py` pairs the old and new version of each object, and detects renames.
+3. `changes.py` applies ignore rules, masks secrets and diffs each pair.
+4. `deployers.py` predicts how Flux, Argo CD or Helm applies each change, such as by pruning.
 """
 
 from foretell.kubernetes.diff.comparison import (

@@ -1,8 +1,17 @@
-"""Hide the differences that ignore rules select."""
+"""Hide the differences that ignore rules select.
+
+An ignored field is made equal in the old and the new object. With a rule for `/spec/replicas`:
+
+    old     new         both become
+    2       3           <suppressed>
+    2       (absent)    (absent)
+    2       2           2
+
+A rule with a `transform`, such as a jq expression, removes its fields even if they are unchanged.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.options import IgnoreRule
@@ -31,49 +40,46 @@ class FilteredPair:
 
 
 def apply_ignore_rules(
-    before: KubeObject | None,
-    after: KubeObject | None,
+    original_old: KubeObject | None,
+    original_new: KubeObject | None,
     identity: Identity,
     rules: tuple[IgnoreRule, ...],
 ) -> FilteredPair:
-    """Hide the ignored differences. Unchanged fields and added or deleted objects stay visible."""
-    if before is None or after is None:
-        return FilteredPair(before, after)
-    old, new, has_ignored_changes = before, after, False
+    """Hide the ignored differences. An added or deleted object stays as it is."""
+    if original_old is None or original_new is None:
+        return FilteredPair(original_old, original_new)
+
+    old, new = original_old, original_new
+    has_ignored_changes = False
     for rule in rules:
-        if rule.applies_to(identity):
-            old, new, hid_changes = _apply_rule(rule, old, new)
-            has_ignored_changes = has_ignored_changes or hid_changes
+        if not rule.applies_to(identity):
+            continue
+        if replacements := _find_ignored_changes(old, new, rule):
+            old, new = replace_at(old, replacements), replace_at(new, replacements)
+            has_ignored_changes = True
+        if rule.transform is not None:
+            # A transform doesn't report the fields that it removes, so count the differences.
+            difference_count = _count_differences(old, new)
+            old, new = rule.transform(old), rule.transform(new)
+            has_ignored_changes |= _count_differences(old, new) < difference_count
+
     if has_ignored_changes:
-        paths = list(find_differences(old, new))
-        old = _remove_emptied_fields(old, before, paths)
-        new = _remove_emptied_fields(new, after, paths)
+        # Ignoring an object's first annotation would still leave `annotations: {}` as a change.
+        remaining = list(find_differences(old, new))
+        old = _remove_emptied_fields(old, original_old, remaining)
+        new = _remove_emptied_fields(new, original_new, remaining)
     return FilteredPair(old, new, has_ignored_changes)
 
 
-def _apply_rule(
-    rule: IgnoreRule, before: KubeObject, after: KubeObject
-) -> tuple[KubeObject, KubeObject, bool]:
-    """Return both objects without the ignored differences, and whether there were any."""
-    replacements = _find_ignored_changes(before, after, rule)
-    if replacements:
-        before, after = replace_at(before, replacements), replace_at(after, replacements)
-    if rule.transform is None:
-        return before, after, bool(replacements)
-    difference_count = len(list(find_differences(before, after)))
-    before, after = rule.transform(before), rule.transform(after)
-    remaining_count = len(list(find_differences(before, after)))
-    return before, after, bool(replacements) or remaining_count < difference_count
+def _count_differences(old: KubeObject, new: KubeObject) -> int:
+    return len(list(find_differences(old, new)))
 
 
 def _remove_emptied_fields(
     value: KubeObject, original: KubeObject, paths: list[FieldPath]
 ) -> KubeObject:
-    """Remove maps and lists that an ignore rule has emptied, such as `annotations: {}`.
-
-    `original` is the object before the rules were applied. Only `paths` are checked.
-    """
-    emptied: dict[FieldPath, Any] = {
+    """Remove the maps and lists at `paths` that are empty now, but weren't in `original`."""
+    emptied: dict[FieldPath, object] = {
         path: MISSING
         for path in paths
         if get_at(value, path) in ({}, []) and get_at(original, path) not in ({}, [])
@@ -83,30 +89,30 @@ def _remove_emptied_fields(
 
 
 def _find_ignored_changes(
-    before: KubeObject, after: KubeObject, rule: IgnoreRule
-) -> dict[FieldPath, Any]:
-    """Return {path: replacement} for the changed fields that the rule ignores.
-
-    The replacement is MISSING (remove it) if only one side has the field, otherwise a placeholder.
-    """
+    old: KubeObject, new: KubeObject, rule: IgnoreRule
+) -> dict[FieldPath, object]:
+    """Return {path: replacement} for the ignored fields that change. MISSING removes a field."""
     names = frozenset(rule.names)
     paths: set[FieldPath] = set()
-    for side in (before, after):
-        for pointer in _list_pointers(rule, side):
-            paths.update(find_by_pointer(side, pointer))
+    for manifest in (old, new):
+        for pointer in _list_pointers(rule, manifest):
+            paths.update(find_by_pointer(manifest, pointer))
         if names:
-            paths.update(find_by_name(side, names))
-    replacements: dict[FieldPath, Any] = {}
+            paths.update(find_by_name(manifest, names))
+
+    # Visit parents first, because replacing a parent covers its children.
+    replacements: dict[FieldPath, object] = {}
     for path in sorted(paths, key=lambda path: (len(path), repr(path))):
-        old, new = get_at(before, path), get_at(after, path)
+        old_value, new_value = get_at(old, path), get_at(new, path)
         has_ignored_parent = any(path[:length] in replacements for length in range(len(path)))
-        if not has_ignored_parent and not is_equal(old, new):
-            replacements[path] = MISSING if old is MISSING or new is MISSING else SUPPRESSED
+        if not has_ignored_parent and not is_equal(old_value, new_value):
+            is_added_or_removed = old_value is MISSING or new_value is MISSING
+            replacements[path] = MISSING if is_added_or_removed else SUPPRESSED
     return replacements
 
 
 def _list_pointers(rule: IgnoreRule, value: KubeObject) -> Iterator[str]:
-    """Yield the rule's JSON pointers. For a Secret, `/stringData/…` becomes `/data/…`."""
+    """Yield the rule's JSON pointers, adjusted for Secrets, whose `stringData` is in `data` now."""
     for pointer in rule.pointers:
         is_string_data = pointer.startswith("/stringData/") and is_secret_manifest(value)
         yield f"/data{pointer.removeprefix('/stringData')}" if is_string_data else pointer

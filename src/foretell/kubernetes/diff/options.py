@@ -1,29 +1,31 @@
-"""The options of a comparison. Nothing is hidden unless a rule says so."""
+"""The options for comparing the current manifests with the proposed ones."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
-from foretell.kubernetes.diff.identity import Identity
+from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
 
 ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
-"""Manifests: one YAML stream, or several with the name of each, such as a directory's files."""
+"""One YAML stream, or several as (text, name), such as the files of a directory."""
 
 
 @dataclass(frozen=True, slots=True)
 class IgnoreRule:
-    """Fields to ignore in the objects that match the globs `group`, `kind`, `namespace` and `name`.
+    """Fields whose differences don't count as changes.
 
-    `pointers` are JSON pointers (RFC 6901), in which `*` matches any one segment. `names` are field
-    names at any depth. `transform` returns the object without the ignored fields, and must not
-    change its argument.
+    Attributes:
+        pointers: JSON pointers (RFC 6901), in which `*` matches any one segment.
+        names: Field names, which match at any depth.
+        transform: Returns the object without the ignored fields. It must not modify its argument.
+        group, kind, namespace, name: Glob patterns that select the objects.
     """
 
     pointers: tuple[str, ...] = ()
     names: tuple[str, ...] = ()
-    transform: Callable[[dict[str, Any]], dict[str, Any]] | None = None
+    transform: Callable[[KubeObject], KubeObject] | None = None
     group: str = "*"
     kind: str = "*"
     namespace: str = "*"
@@ -41,23 +43,24 @@ class IgnoreRule:
 
 @dataclass(frozen=True, slots=True)
 class CompareOptions:
-    """How two sides are compared.
+    """Options for `compare`.
 
-    - `default_namespace`: for objects that don't set a namespace.
-    - `current_namespace`: the default namespace of the current side, if it's a different one.
-    - `ignore`: differences that don't count.
-    - `names`: the field names whose values count as secrets.
-    - `current_second_render`, `proposed_second_render`: a second render of the same input.
-      Differences between the two renders aren't changes.
-    - `current_variants`, `proposed_variants`: other objects that a side can deploy. They aren't
-      compared, but rules get the new ones.
-    - `parsed`: the values of the documents that are already parsed, by their text.
-    - `live`: the current side was read from a cluster, so status, defaults and the server's own
-      fields are ignored.
-    - `context`: the number of unchanged lines around each change.
-    - `without_context`: the titles of the objects whose unchanged lines may have unknown secrets.
-    - `unrendered_inputs`: the titles of the objects that pass values to a skipped or failed source.
-    - `current_source`, `proposed_source`: names of the sides in messages.
+    Attributes:
+        default_namespace: The namespace of objects that don't set one.
+        current_namespace: If not empty, overrides `default_namespace` for the current manifests.
+        names: The field names whose values count as secrets.
+        current_second_render, proposed_second_render: A second render of the same input. Values
+            that differ from the first render are random, and don't count as changes.
+        current_variants, proposed_variants: YAML of other objects that may be deployed, such as a
+            chart's output on a fresh install. It isn't diffed, but policy rules get new objects.
+        parsed: Documents that are already parsed, by their text. This only saves time.
+        live: The current manifests were read from a cluster, so status and defaults are ignored.
+        context: The number of unchanged lines around each change.
+        without_context: Objects whose diff has no unchanged lines, as those may hold undetected
+            secrets. Each is given by its title, such as `HelmRelease/shop/web`.
+        unrendered_inputs: The titles of objects that pass values to a chart or directory that
+            wasn't rendered. Any of these values could be secret, so unchanged ones are omitted.
+        current_source, proposed_source: The names of the two inputs in messages.
     """
 
     default_namespace: str = ""

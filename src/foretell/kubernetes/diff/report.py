@@ -1,4 +1,4 @@
-"""Convert a comparison of manifests to a report on one target, for `foretell diff`."""
+"""Convert a comparison of manifests to the report of `foretell diff`."""
 
 from foretell.kubernetes.diff import Comparison
 from foretell.model.finding import Finding
@@ -10,7 +10,11 @@ from foretell.report.comparison import TargetReport, make_unnamed_target
 
 
 def make_target_report(comparison: Comparison, findings: tuple[Finding, ...] = ()) -> TargetReport:
-    """Return the report on a target whose only result is `comparison`."""
+    """Return a report on the comparison and its `findings`, the predicted failures and risks.
+
+    Reports describe a *target*, one application on one cluster. `foretell diff` has neither a
+    target nor a stored result, so the target's name and the result's id are left empty.
+    """
     result = ResultState(
         id=ResultId(""),
         kind=Kind("manifest"),
@@ -31,7 +35,7 @@ def make_target_report(comparison: Comparison, findings: tuple[Finding, ...] = (
 
 
 def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
-    """Return the comparison's warnings. If a side has no objects, the first warning says so."""
+    """Return the comparison's warnings, preceded by one about an empty input, if any."""
     warnings = []
     if comparison.deletes_everything:
         warnings.append("deletes everything: none of the current objects remain")

@@ -28,26 +28,36 @@ def collect_secrets(text: str, secrets: Secrets, known: Mapping[str, Any] | None
 
 
 def normalize_secret(secret: KubeObject) -> KubeObject:
-    """Merge `stringData` into `data` as the API server does, and remove line breaks in base64."""
-    string_data, data = secret.get("stringData"), secret.get("data")
+    """Merge `stringData` into `data`, and remove white space in base64.
+
+    Mirrors `Convert_v1_Secret_To_core_Secret` in pkg/apis/core/v1/conversion.go (Kubernetes
+    1.34.3). Malformed values are kept as they are.
+
+    >>> normalize_secret({"data": {"a": "b2xk"}, "stringData": {"a": "new"}})
+    {'data': {'a': 'bmV3'}}
+    """
+    string_data = secret.get("stringData")
+    data = secret.get("data")
     if not isinstance(string_data, dict | None) or not isinstance(data, dict | None):
         return secret
-    stripped = {
-        key: "".join(item.split()) if isinstance(decode_secret_value(item), bytes) else item
-        for key, item in (data or {}).items()
-    }
-    encoded = {
-        key: base64.b64encode(item.encode()).decode() if isinstance(item, str) else item
-        for key, item in (string_data or {}).items()
-    }
-    merged = {key: item for key, item in secret.items() if key != "stringData"}
-    return {**merged, "data": stripped | encoded} if stripped or encoded else merged
+
+    merged = {}
+    for key, value in (data or {}).items():
+        is_base64 = isinstance(decode_secret_value(value), bytes)
+        merged[key] = "".join(value.split()) if is_base64 else value
+    for key, value in (string_data or {}).items():
+        merged[key] = base64.b64encode(value.encode()).decode() if isinstance(value, str) else value
+
+    normalized = {key: value for key, value in secret.items() if key != "stringData"}
+    if merged:
+        normalized["data"] = merged
+    return normalized
 
 
 def is_redacted_by_server(secret: KubeObject) -> bool:
-    """Return whether the values are masked with `+++`, as in responses from Argo CD's API."""
+    """Return whether any value is masked with `+++`, as in responses from Argo CD's API."""
     values = get_map(secret, "data").values()
-    return any(isinstance(item, str) and _SERVER_MASK.fullmatch(item) for item in values)
+    return any(isinstance(value, str) and _SERVER_MASK.fullmatch(value) for value in values)
 
 
 def decode_secret_value(value: Any) -> Any:
