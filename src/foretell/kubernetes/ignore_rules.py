@@ -1,6 +1,13 @@
-"""Ignore rules: which differences between Kubernetes objects don't count as changes.
+"""Compile ignore rules: the differences between Kubernetes objects that don't count as changes.
 
-docs/guides/diff.md describes the file format. Expressions in jq run in a child process with limits.
+Rules come from a file (`IgnoreRules.read`, see docs/guides/diff.md) or from the `plan.ignore`
+setting (`open_compare_options`). For example:
+
+    - kind: Deployment
+      pointers: [/spec/replicas]
+      jq: ['.spec.template.spec.containers[] | select(.name == "proxy")']
+
+A jq expression can loop forever, so it runs in a child process with limits (`jq_child.py`).
 """
 
 import asyncio
@@ -8,7 +15,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from pydantic import ValidationError
 
@@ -17,6 +24,7 @@ from foretell.inventory.load.build import SourceFile, parse_source_file
 from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.model.change import format_object_title
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.secrets.names import get_name_patterns
@@ -26,10 +34,8 @@ from foretell.text.nested import MISSING, replace_at
 from foretell.text.wording import pluralize
 
 _ENTRY_POINT: Final = "foretell.kubernetes.jq_child:select_paths"
-DescribeLocation = Callable[[int, int], str]
-"""Returns the location of a jq expression, given its rule's index and its index in that rule."""
 
-LIMITS: Final = Limits(
+_LIMITS: Final = Limits(
     timeout=timedelta(seconds=5),
     memory_bytes=512 * 1024**2,
     output_bytes=8 * 1024**2,
@@ -45,9 +51,8 @@ class IgnoreRules:
     blocks while the event loop talks to the child process, so it would deadlock the loop's thread.
     """
 
-    def __init__(self, *, limits: Limits = LIMITS) -> None:
-        self._limits = limits
-        self._sandbox = Sandbox(_ENTRY_POINT, limits)
+    def __init__(self) -> None:
+        self._sandbox = Sandbox(_ENTRY_POINT, _LIMITS)
         self._failed_objects_by_location: dict[str, list[str]] = {}
 
     async def __aenter__(self) -> Self:
@@ -83,29 +88,30 @@ class IgnoreRules:
             ]
         _raise_for_problems(problems)
 
-        def describe_location(rule_index: int, jq_index: int) -> str:
-            location = source.make_problem((rule_index, "jq", jq_index), "")
-            return f"{location.where}: {location.field}"
-
-        return tuple(
-            rule
-            for rule_index, model in models
-            for rule in self._make_rules(describe_location, rule_index, model.to_model())
-        )
+        rules = []
+        for rule_index, model in models:
+            entry = model.to_model()
+            jq_locations = []
+            for jq_index in range(len(entry.jq)):
+                location = source.make_problem((rule_index, "jq", jq_index), message="")
+                jq_locations.append(f"{location.where}: {location.field}")
+            rules += self._make_rules(entry, jq_locations)
+        return tuple(rules)
 
     async def compile_entries(self, entries: Sequence[IgnoreEntry]) -> tuple[IgnoreRule, ...]:
-        """Return the rules for these entries. Raises InvalidRequest for invalid jq."""
-        problems = [
-            Problem("the inventory", _describe_location(rule_index, jq_index), message)
-            for rule_index, entry in enumerate(entries)
-            async for jq_index, message in self.find_jq_errors(entry.jq)
-        ]
+        """Return the rules for the `plan.ignore` setting. Raises InvalidRequest for invalid jq."""
+        rules = []
+        problems = []
+        for rule_index, entry in enumerate(entries):
+            jq_locations = [
+                f"plan.ignore[{rule_index}].jq[{jq_index}]" for jq_index in range(len(entry.jq))
+            ]
+            async for jq_index, message in self.find_jq_errors(entry.jq):
+                problems.append(Problem("the inventory", jq_locations[jq_index], message))
+            rules += self._make_rules(entry, jq_locations)
+
         _raise_for_problems(problems)
-        return tuple(
-            rule
-            for rule_index, entry in enumerate(entries)
-            for rule in self._make_rules(_describe_location, rule_index, entry)
-        )
+        return tuple(rules)
 
     async def find_jq_errors(self, expressions: Sequence[str]) -> AsyncIterator[tuple[int, str]]:
         """Yield the index of each invalid expression, and its error message."""
@@ -115,36 +121,36 @@ class IgnoreRules:
             except FunctionFailed as error:
                 yield jq_index, f"not a jq path expression: {error.message}"
 
-    def _make_rules(
-        self, describe_location: DescribeLocation, rule_index: int, entry: IgnoreEntry
-    ) -> list[IgnoreRule]:
-        base_rule = IgnoreRule(
+    def _make_rules(self, entry: IgnoreEntry, jq_locations: Sequence[str]) -> list[IgnoreRule]:
+        """Return one rule for the entry's pointers and names, and one for each jq expression."""
+        selector = IgnoreRule(
             group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name
         )
         rules = []
         if entry.pointers or entry.names:
-            rules.append(replace(base_rule, pointers=entry.pointers, names=entry.names))
-        for jq_index, expression in enumerate(entry.jq):
-            jq_filter = self.make_jq_filter(describe_location(rule_index, jq_index), expression)
-            rules.append(replace(base_rule, transform=jq_filter))
+            rules.append(replace(selector, pointers=entry.pointers, names=entry.names))
+        for location, expression in zip(jq_locations, entry.jq, strict=True):
+            jq_filter = self.make_jq_filter(location, expression)
+            rules.append(replace(selector, transform=jq_filter))
         return rules
 
-    def make_jq_filter(
-        self, location: str, expression: str
-    ) -> Callable[[dict[str, Any]], dict[str, Any]]:
-        """Return a function for a worker thread that deletes the fields `expression` selects."""
+    def make_jq_filter(self, location: str, expression: str) -> Callable[[KubeObject], KubeObject]:
+        """Return a function that copies an object without the fields that `expression` selects.
+
+        Call that function in a worker thread. `location` names the expression in messages.
+        """
         loop = asyncio.get_running_loop()
 
-        def delete_selected(value: dict[str, Any]) -> dict[str, Any]:
+        def delete_selected(value: KubeObject) -> KubeObject:
             coroutine = self._select_paths(location, expression, value)
             paths = asyncio.run_coroutine_threadsafe(coroutine, loop).result()
-            result: dict[str, Any] = replace_at(value, {tuple(path): MISSING for path in paths})
+            result: KubeObject = replace_at(value, {tuple(path): MISSING for path in paths})
             return result
 
         return delete_selected
 
     async def _select_paths(
-        self, location: str, expression: str, value: dict[str, Any]
+        self, location: str, expression: str, value: KubeObject
     ) -> list[list[str | int]]:
         """Run jq in the sandbox. If it fails on this object, record a warning and return []."""
         try:
@@ -153,14 +159,15 @@ class IgnoreRules:
             )
         except FunctionFailed:
             titles = self._failed_objects_by_location.setdefault(location, [])
-            if _make_object_title(value) not in titles:
-                titles.append(_make_object_title(value))
+            title = _make_object_title(value)
+            if title not in titles:  # the filter runs on both versions of an object
+                titles.append(title)
             return []
         except ProcessError as error:
-            timeout = self._limits.timeout.total_seconds()
+            timeout = _LIMITS.timeout.total_seconds()
             raise InvalidRequest(
                 f"{location}: this jq expression didn't finish on {_make_object_title(value)}. "
-                f"The limits are {timeout:g} s and {self._limits.memory_bytes:,} bytes of memory. "
+                f"The limits are {timeout:g} s and {_LIMITS.memory_bytes:,} bytes of memory. "
                 "Check it for an endless loop"
             ) from error
         return paths
@@ -200,7 +207,7 @@ async def open_compare_options(
         yield CompareOptions(ignore=ignore, names=get_name_patterns(settings)), rules
 
 
-def _make_object_title(value: dict[str, Any]) -> str:
+def _make_object_title(value: KubeObject) -> str:
     metadata = value.get("metadata") or {}
     fields = (value.get("kind"), metadata.get("namespace"), metadata.get("name"))
     return format_object_title(*(str(field or "") for field in fields))
@@ -226,10 +233,6 @@ def _parse_ignore_entries(
                 for field_error in describe_field_errors(error, IgnoreModel)
             ]
     return models, problems
-
-
-def _describe_location(rule_index: int, jq_index: int) -> str:
-    return f"plan.ignore[{rule_index}].jq[{jq_index}]"
 
 
 def _raise_for_problems(problems: Sequence[Problem]) -> None:
