@@ -279,14 +279,16 @@ def _is_encrypted(path: FieldPath, text: str) -> bool:
 def _find_immutable(pair: Pair) -> tuple[str, ...]:
     """Return the changed fields of an update that Kubernetes refuses to change."""
     kind = pair.identity.group_kind
-    old, new = pair.before or {}, pair.after or {}
+    old = pair.before or {}
+    new = pair.after or {}
     # Hooks and objects with `generateName` are created anew, so immutable fields don't matter.
     if read_hook_phases(new) or has_generated_name(pair.identity):
         return ()
     if not find_immutable_changes(kind, old, new):
         return ()
     # Check again, so that `1Gi` to `1024Mi` doesn't count as a change.
-    old, new = normalize_quantities(old, kind), normalize_quantities(new, kind)
+    old = normalize_quantities(old, kind)
+    new = normalize_quantities(new, kind)
     return tuple(find_immutable_changes(kind, old, new))
 
 
@@ -294,7 +296,8 @@ def _is_regenerated(pair: Pair) -> bool:
     """Return whether the object is replaced by one whose name has another kustomize hash."""
     if pair.renamed_to is None or pair.identity.kind not in ("ConfigMap", "Secret"):
         return False
-    old_name, new_name = pair.identity.name, pair.renamed_to.name
+    old_name = pair.identity.name
+    new_name = pair.renamed_to.name
     is_renamed = old_name != new_name
     return is_renamed and KUSTOMIZE_HASH.sub("", old_name) == KUSTOMIZE_HASH.sub("", new_name)
 
@@ -314,21 +317,24 @@ def _decode_binary_data(
     """Decode the changed `binaryData` of both masked objects. Return None if nothing is decoded."""
     if not (old and new):
         return None
-    old_data, new_data = get_map(old, "binaryData"), get_map(new, "binaryData")
-    old_decoded, new_decoded = {}, {}
+    old_data = dict(get_map(old, "binaryData"))
+    new_data = dict(get_map(new, "binaryData"))
+
+    has_decoded = False
     for key in old_data.keys() & new_data.keys():
-        old_encoded, new_encoded = str(old_data[key]), str(new_data[key])
-        old_text, new_text = decode_for_display(old_encoded), decode_for_display(new_encoded)
+        old_text = decode_for_display(str(old_data[key]))
+        new_text = decode_for_display(str(new_data[key]))
         if not old_text or not new_text or old_text == new_text:
             continue
         # Decoding would hide a change of the encoding, such as from base64 to gzipped base64.
-        if describe_encoding(old_encoded) == describe_encoding(new_encoded):
-            old_decoded[key], new_decoded[key] = old_text, new_text
-    if not old_decoded:
+        if describe_encoding(str(old_data[key])) == describe_encoding(str(new_data[key])):
+            old_data[key] = old_text
+            new_data[key] = new_text
+            has_decoded = True
+
+    if not has_decoded:
         return None
-    return old | {"binaryData": old_data | old_decoded}, new | {
-        "binaryData": new_data | new_decoded
-    }
+    return old | {"binaryData": old_data}, new | {"binaryData": new_data}
 
 
 def _list_lifecycle_notes(pair: Pair) -> Iterator[str]:

@@ -235,7 +235,8 @@ def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
     """Yield a warning if objects seem to move because only one side sets their namespace."""
     moved = []
     for pair in pairs:
-        old, new = pair.renamed_from, pair.identity
+        old = pair.renamed_from
+        new = pair.identity
         if old is not None and bool(old.namespace) != bool(new.namespace):
             moved.append(old)
     if moved:

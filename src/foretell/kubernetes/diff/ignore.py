@@ -49,18 +49,21 @@ def apply_ignore_rules(
     if original_old is None or original_new is None:
         return FilteredPair(original_old, original_new)
 
-    old, new = original_old, original_new
+    old = original_old
+    new = original_new
     has_ignored_changes = False
     for rule in rules:
         if not rule.applies_to(identity):
             continue
         if replacements := _find_ignored_changes(old, new, rule):
-            old, new = replace_at(old, replacements), replace_at(new, replacements)
+            old = replace_at(old, replacements)
+            new = replace_at(new, replacements)
             has_ignored_changes = True
         if rule.transform is not None:
             # A transform doesn't report the fields that it removes, so count the differences.
             difference_count = _count_differences(old, new)
-            old, new = rule.transform(old), rule.transform(new)
+            old = rule.transform(old)
+            new = rule.transform(new)
             has_ignored_changes |= _count_differences(old, new) < difference_count
 
     if has_ignored_changes:
@@ -103,7 +106,8 @@ def _find_ignored_changes(
     # Visit parents first, because replacing a parent covers its children.
     replacements: dict[FieldPath, object] = {}
     for path in sorted(paths, key=lambda path: (len(path), repr(path))):
-        old_value, new_value = get_at(old, path), get_at(new, path)
+        old_value = get_at(old, path)
+        new_value = get_at(new, path)
         has_ignored_parent = any(path[:length] in replacements for length in range(len(path)))
         if not has_ignored_parent and not is_equal(old_value, new_value):
             is_added_or_removed = old_value is MISSING or new_value is MISSING

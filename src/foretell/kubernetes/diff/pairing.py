@@ -111,7 +111,8 @@ def _find_renamed(deleted: Objects, added: Objects) -> dict[Identity, Identity]:
     old = _dump_lines_by_identity(deleted)
     new = _dump_lines_by_identity(added)
 
-    old_by_scope, new_by_scope = _group_by_scope(old), _group_by_scope(new)
+    old_by_scope = _group_by_scope(old)
+    new_by_scope = _group_by_scope(new)
     renamed: dict[Identity, Identity] = {}
     for scope in old_by_scope.keys() & new_by_scope.keys():
         renamed |= _match_in_namespace(old_by_scope[scope], new_by_scope[scope])
