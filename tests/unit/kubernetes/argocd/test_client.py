@@ -11,7 +11,8 @@ import pytest
 
 from foretell.errors import Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.kubernetes.argocd.server.client import ArgoCD, connect
-from foretell.kubernetes.argocd.server.connection import ConcurrencyLimit, Connection
+from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
+from foretell.kubernetes.argocd.server.connection import Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.waiting import TIMEOUT

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.server.client import Application
 from foretell.kubernetes.argocd.server.config import CONFIG
+from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.sources import (
     BuildVariables,
     infer_source_type,

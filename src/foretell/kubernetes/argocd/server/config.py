@@ -29,6 +29,7 @@ from foretell.text.yaml import load_documents
 
 API_VERSION = "argoproj.io/v1alpha1"
 DEFAULT_TIMEOUT = timedelta(minutes=5)
+DEFAULT_CONCURRENCY = 40
 _NAME = r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9.]*[a-z0-9])?"
 """An RFC 1123 subdomain, the format of Kubernetes object names."""
 
@@ -118,7 +119,7 @@ class ArgoCdConfig(BaseModel):
         Annotated[str, make_pattern_validator(r"/[^\0\n]{1,1000}", "an absolute path")] | None
     ) = None
     """A PEM file with the certificate authority of the server."""
-    concurrency: Annotated[int, Field(ge=1, le=200)] = 40
+    concurrency: Annotated[int, Field(ge=1, le=200)] = DEFAULT_CONCURRENCY
     """Parallel renders per worker process."""
 
     def get_temporary_project(self, project: str) -> str:

@@ -30,8 +30,9 @@ from foretell.kubernetes.argocd.definitions import (
     index_documents,
     merge_renamed,
 )
-from foretell.kubernetes.argocd.server.client import Application, ArgoCD
+from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
+from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.parents import generate_applications, render_parent
 from foretell.model.plan import JsonObject
 from foretell.secrets.names import DEFAULT_NAMES

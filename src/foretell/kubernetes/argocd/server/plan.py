@@ -17,10 +17,10 @@ from foretell.kubernetes.argocd.server.application_diff import (
     differ_only_in_revisions,
     discount_planned_revision,
 )
-from foretell.kubernetes.argocd.server.client import ArgoCdServer
 from foretell.kubernetes.argocd.server.config import ApplicationSide, JsonMap
-from foretell.kubernetes.argocd.server.connection import translate_errors
+from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.live_parameters import find_live_only_values
+from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import (
     ApplicationRef,
     ApplicationTarget,

@@ -9,12 +9,14 @@ from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, Forbidden, NotFound
 from foretell.kubernetes.argocd.repository import is_pinned, tracks_branch
-from foretell.kubernetes.argocd.server.client import Application, ArgoCD, ArgoCdServer
+from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import (
     ApplicationSide,
     DesiredApplication,
     configure_side,
 )
+from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.sources import (
     TARGET_REVISION_VARIABLE,
     BuildVariables,

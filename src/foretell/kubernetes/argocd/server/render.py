@@ -13,18 +13,11 @@ from prometheus_client import Counter as Metric
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
-from foretell.kubernetes.argocd.server.client import (
-    Application,
-    ArgoCD,
-    ArgoCdServer,
-    ManifestResponse,
-)
-from foretell.kubernetes.argocd.server.connection import CACHED_ERROR_MARKER, explain_forbidden
-from foretell.kubernetes.argocd.server.query import (
-    ApplicationRef,
-    ApplicationTarget,
-    ManifestQuery,
-)
+from foretell.kubernetes.argocd.server.client import ArgoCD
+from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER, explain_forbidden
+from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
+from foretell.kubernetes.argocd.server.pool import ArgoCdServer
+from foretell.kubernetes.argocd.server.query import ApplicationRef, ApplicationTarget, ManifestQuery
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.temporary_application import (
     PROPOSED,

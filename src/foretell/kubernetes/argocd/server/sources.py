@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from foretell.kubernetes.argocd.server.client import Application
+from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.spec import ApplicationSource, SourceType
 
 TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
