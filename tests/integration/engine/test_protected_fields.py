@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.agent.config import ConfigReader
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.server.config import CONFIG as ARGO_CD
-from foretell.kubernetes.argocd.server.config import configure_side
+from foretell.kubernetes.argocd.server.side import configure_side
 from foretell.kubernetes.helm.config import CONFIG as HELM
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.config_merge import merge_config

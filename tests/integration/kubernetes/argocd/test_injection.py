@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.server.config import configure_side
+from foretell.kubernetes.argocd.server.side import configure_side
 from foretell.model.plan import WorkspaceId
 from foretell.testing.agents import agent_tools, make_side
 

@@ -11,11 +11,12 @@ from foretell.engine.agent.errors import reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.inventory.validation import FieldError
-from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, configure_side
+from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT
 from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
 from foretell.kubernetes.argocd.server.pool import ServerPool
 from foretell.kubernetes.argocd.server.render import ServerRenderer
+from foretell.kubernetes.argocd.server.side import configure_side
 from foretell.kubernetes.argocd.server.temporary_application import (
     RENDER_NAMES,
     delete_temporary_app,

@@ -7,8 +7,8 @@ from dataclasses import replace
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
-from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
 from foretell.model.change import Action

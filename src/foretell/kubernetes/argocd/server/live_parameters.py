@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.argocd.server.config import JsonMap
+from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.secrets.tracing import may_be_credential
 from foretell.text.nested import find_maps
 from foretell.text.yaml import load_documents

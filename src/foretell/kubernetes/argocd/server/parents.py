@@ -10,15 +10,12 @@ from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.definitions import Documents, index_documents
 from foretell.kubernetes.argocd.inventory import build_manifest
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.config import (
-    DesiredApplication,
-    ProposedCommit,
-    read_template,
-)
+from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.errors import explain_forbidden
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.query import can_render_revision, embed_application_name
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
+from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (
     PROPOSED,
     delete_temporary_app,

@@ -17,7 +17,6 @@ from foretell.kubernetes.argocd.server.application_diff import (
     differ_only_in_revisions,
     discount_planned_revision,
 )
-from foretell.kubernetes.argocd.server.config import ApplicationSide, JsonMap
 from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.live_parameters import find_live_only_values
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
@@ -37,7 +36,9 @@ from foretell.kubernetes.argocd.server.render import (
     ServerRenderer,
     make_deleted_object_stubs,
 )
+from foretell.kubernetes.argocd.server.side import ApplicationSide
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
+from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.kubernetes.argocd.server.temporary_application import MERGE_BASE
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH

@@ -10,13 +10,9 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, Forbidden, NotFound
 from foretell.kubernetes.argocd.repository import is_pinned, tracks_branch
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.config import (
-    ApplicationSide,
-    DesiredApplication,
-    configure_side,
-)
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
+from foretell.kubernetes.argocd.server.side import ApplicationSide, read_unchecked_application
 from foretell.kubernetes.argocd.server.sources import (
     TARGET_REVISION_VARIABLE,
     BuildVariables,
@@ -24,6 +20,7 @@ from foretell.kubernetes.argocd.server.sources import (
     join_target_revisions,
     make_name_independent,
 )
+from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.server.temporary_application import (
     CURRENT,
     PROPOSED,
@@ -91,11 +88,9 @@ async def find_target(
     started_at = tools.clock.now()
     live_app = await _find_live_app(server.client, side.application)
     if live_app is None and context.current is not None and context.proposed is not None:
-        previous = await configure_side(
-            context.current, tools, context.workspace_id, lookup_only=True
-        )
-        if previous.application.name != side.application.name:
-            live_app = await _find_live_app(server.client, previous.application)
+        previous = await read_unchecked_application(context.current, tools, context.workspace_id)
+        if previous.name != side.application.name:
+            live_app = await _find_live_app(server.client, previous)
         if live_app is not None and not tools.settings.is_local:
             _require_same_project(live_app, side.application)
     if live_app is not None and not live_app.spec.sources:

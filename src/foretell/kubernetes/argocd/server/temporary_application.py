@@ -19,8 +19,8 @@ from prometheus_client import Gauge
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.config import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId

@@ -1,0 +1,193 @@
+"""Resolve the agent's config into the Application for one side of a plan.
+
+A *side* is either the current or the proposed state: a version, and the variables that go with it.
+The config's template refers to these, as in `targetRevision: "{{ release.version.tag }}"`.
+
+On a Foretell server, versions come from API clients, who are less trusted than the config's author.
+So a version may neither inject YAML into the template, nor choose fields such as `repoURL`. Local
+runs skip both checks.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.protected_fields import check_protected_fields
+from foretell.inventory.secrets import MaskedSecret
+from foretell.kubernetes.argocd.inventory import BASE_BRANCH
+from foretell.kubernetes.argocd.repository import is_pinned
+from foretell.kubernetes.argocd.server.config import CONFIG, ArgoCdConfig, ProposedCommit
+from foretell.kubernetes.argocd.server.injection import has_same_structure, remove_yaml_syntax
+from foretell.kubernetes.argocd.server.template import (
+    DesiredApplication,
+    JsonMap,
+    make_template_error,
+    parse_template,
+    read_template,
+)
+from foretell.model.context import Side
+from foretell.model.plan import CommitRef, JsonObject, WorkspaceId
+from foretell.model.revision import choose_revision
+
+_PROTECTED_FIELDS: Final = (
+    "template.metadata.name",
+    "template.metadata.namespace",
+    "template.spec.project",
+    "template.spec.destination.name",
+    "template.spec.destination.server",
+    "template.spec.destination.namespace",
+    *(
+        f"template.spec.{source}.{name}"
+        for source in ("source", "sources", "sourceHydrator.drySource")
+        for name in ("repoURL", "path", "chart", "helm.releaseName", "helm.valueFiles")
+    ),
+)
+"""The fields that decide which Application, cluster, repositories and files Argo CD reads."""
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationSide:
+    """One side's validated config with its Application.
+
+    Attributes:
+        secrets: The strings to mask in errors: the API token and the placeholders.
+        placeholders: The secret behind each placeholder. The Application has placeholders
+            instead of the secrets that its template refers to, so Argo CD never receives them.
+    """
+
+    config: ArgoCdConfig
+    application: DesiredApplication
+    secrets: frozenset[str] = field(repr=False)
+    placeholders: Mapping[str, MaskedSecret] = field(repr=False)
+
+
+async def configure_side(
+    side: Side, tools: AgentTools, workspace_id: WorkspaceId, head: CommitRef | None = None
+) -> ApplicationSide:
+    """Return a side's config, and an Application that is safe to render.
+
+    `head` is the commit of the plan request. Raises AgentRejected for an invalid template, secret
+    reference or config key.
+    """
+    resolved = await _resolve_config(side, tools, workspace_id)
+    application = resolved.application
+    with mask_errors(resolved.secrets):
+        if not tools.settings.is_local:
+            await _check_protected_fields(application.document, side, tools, workspace_id)
+
+        commits = _list_proposed_commits(resolved.config, side, head)
+        revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
+
+    application = replace(application, commits=commits, version_revisions=revisions)
+    return replace(resolved, application=application)
+
+
+async def read_unchecked_application(
+    side: Side, tools: AgentTools, workspace_id: WorkspaceId
+) -> DesiredApplication:
+    """Return a side's Application without checking its protected fields. Never render it."""
+    resolved = await _resolve_config(side, tools, workspace_id)
+    return resolved.application
+
+
+async def _resolve_config(
+    side: Side, tools: AgentTools, workspace_id: WorkspaceId
+) -> ApplicationSide:
+    with mask_errors():
+        resolved = await CONFIG.resolve(side, tools, workspace_id)
+
+    secrets = resolved.secrets | resolved.placeholders.keys()
+    with mask_errors(secrets):
+        config = CONFIG.read(resolved.value)
+        template = config.template
+        if isinstance(template, str) and not tools.settings.is_local:
+            template = await _parse_untrusted_template(template, side, tools, workspace_id)
+        return ApplicationSide(config, read_template(template), secrets, resolved.placeholders)
+
+
+async def _parse_untrusted_template(
+    text: str, side: Side, tools: AgentTools, workspace_id: WorkspaceId
+) -> JsonMap:
+    """Parse a rendered template. Raises AgentRejected if a value from a client injects YAML."""
+    document = await tools.isolation.run(parse_template, text)
+
+    # Render again without YAML syntax in the client's values. The structure must stay the same.
+    sanitized_side = remove_yaml_syntax(side)
+    if sanitized_side == side:
+        return document
+    sanitized_text = (await CONFIG.resolve(sanitized_side, tools, workspace_id)).value["template"]
+    if sanitized_text == text:
+        return document
+
+    sanitized_document = await tools.isolation.run(parse_template, sanitized_text)
+    if not has_same_structure(document, sanitized_document):
+        raise make_template_error(
+            "a value from the version changes the structure of the YAML. Insert the value with "
+            "`| tojson`, or write the template as a map",
+        )
+    return document
+
+
+async def _check_protected_fields(
+    document: JsonMap, side: Side, tools: AgentTools, workspace_id: WorkspaceId
+) -> None:
+    """Raise AgentRejected if the untrusted request sets a field such as `repoURL`."""
+
+    async def render(other_side: Side) -> JsonObject:
+        template = (await CONFIG.resolve(other_side, tools, workspace_id)).value["template"]
+        if isinstance(template, str):
+            template = await tools.isolation.run(parse_template, template)
+        return {"template": template}
+
+    await check_protected_fields(side, {"template": document}, _PROTECTED_FIELDS, render)
+
+
+def _list_proposed_commits(
+    config: ArgoCdConfig, side: Side, head: CommitRef | None
+) -> tuple[ProposedCommit, ...]:
+    """Return the commits to preview, in order of precedence."""
+    commits = []
+    if config.revision is not None:
+        commits.append(config.revision)
+    if head:
+        repository = f"{head.owner}/{head.repo}"
+        branch = str(side.version.metadata.get(BASE_BRANCH) or "")
+        commits.append(ProposedCommit(repository=repository, commit=head.sha, branch=branch))
+    return tuple(commits)
+
+
+async def _resolve_version_tag(
+    application: DesiredApplication,
+    side: Side,
+    tools: AgentTools,
+    workspace_id: WorkspaceId,
+    *,
+    head: CommitRef | None,
+) -> dict[int, str]:
+    """Return a git revision, by index, for each source that is templated with the version's tag.
+
+    A tag may not exist in git. The version `{"tag": "pr-456", "metadata": {"commit": "abc123"}}`
+    yields `targetRevision: pr-456`, but has to be rendered at `abc123` (ADR 49).
+    """
+    tag = side.version.tag
+    sources = application.spec.sources
+    # Only Argo CD can read the repository, so guess from the tag's format whether it's in git.
+    revision = choose_revision(side.version, head, is_deployed=False, is_tag_in_git=is_pinned(tag))
+    if side.checkout or not revision or revision == tag:
+        return {}
+    if all(source.revision != tag for source in sources):
+        return {}
+
+    # A hard-coded `targetRevision` that happens to equal the tag must stay. To recognize it,
+    # render the template with a different tag: only the templated revisions change.
+    probe_side = replace(side, version=replace(side.version, tag=f"{tag}-0"))
+    probe = await read_unchecked_application(probe_side, tools, workspace_id)
+
+    revisions = {}
+    for index, (source, probe_source) in enumerate(zip(sources, probe.spec.sources, strict=False)):
+        is_templated = source.revision == tag and probe_source.revision != tag
+        if is_templated and not source.chart:
+            revisions[index] = revision
+    return revisions
