@@ -9,9 +9,10 @@ from hypothesis import strategies as st
 
 from foretell.kubernetes.argocd.server.temporary_application import (
     MAX_NAME_LENGTH,
+    RenderPurpose,
     make_temporary_name,
-    restore_tracking,
 )
+from foretell.kubernetes.argocd.server.tracking import restore_tracking
 from foretell.model.plan import InvocationId
 
 INVOCATION = InvocationId("i-1")
@@ -19,7 +20,7 @@ INVOCATION = InvocationId("i-1")
 
 @given(st.text("a0-.", max_size=80).map(lambda middle: f"w{middle}b"))
 def test_a_temporary_name_is_valid_and_has_at_most_53_characters(name: str) -> None:
-    temporary = make_temporary_name(name, INVOCATION, "proposed")
+    temporary = make_temporary_name(name, INVOCATION, RenderPurpose.PROPOSED)
     assert len(temporary) <= MAX_NAME_LENGTH
     stem, _, digits = temporary.rpartition("-plan-")
     assert name.startswith(stem)
@@ -35,7 +36,7 @@ def test_a_temporary_name_depends_on_invocation_original_and_render() -> None:
         make_temporary_name(original, InvocationId(invocation), side)
         for original in ("web", "web-2", long, long + "b")
         for invocation in ("i-1", "i-2")
-        for side in ("current", "proposed")
+        for side in (RenderPurpose.CURRENT, RenderPurpose.PROPOSED)
         for _ in range(2)
     }
     assert len(names) == 16

@@ -1,7 +1,14 @@
-"""The `argo-cd` agent: plans run in the background while the engine polls for their result."""
+"""The `argo-cd` agent: the interface between Foretell's engine and an Argo CD server.
+
+The engine starts one *invocation* for each *target* (one Application on one cluster), and calls
+`plan` until it gets a result. Meanwhile, `ApplicationPlanner` does the work in a background task.
+
+A render normally deletes its own temporary Application. `abandon` covers canceled invocations,
+`close` covers a shutdown, and the periodic `sweep` covers crashes.
+"""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -9,19 +16,20 @@ from typing import Any
 from foretell.engine.agent.config import is_template_or_reference
 from foretell.engine.agent.errors import reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
-from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.errors import AgentRejected
 from foretell.inventory.validation import FieldError
-from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT
+from foretell.kubernetes.argocd.server.background import BackgroundPlans
+from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, ArgoCdConfig
 from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
 from foretell.kubernetes.argocd.server.pool import ServerPool
 from foretell.kubernetes.argocd.server.render import ServerRenderer
 from foretell.kubernetes.argocd.server.side import configure_side
+from foretell.kubernetes.argocd.server.sweep import sweep_server
 from foretell.kubernetes.argocd.server.temporary_application import (
-    RENDER_NAMES,
+    RenderPurpose,
     delete_temporary_app,
     make_temporary_name,
-    sweep_server,
 )
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Leftovers
@@ -32,8 +40,8 @@ from foretell.system.clock import PhaseTimer
 _POLL_TIMEOUT = timedelta(seconds=2)
 """How long one call of `plan` waits. Slower renders continue without blocking a worker."""
 _POLL_INTERVAL = timedelta(seconds=1)
-_RESULT_TTL = timedelta(minutes=2)
 _SWEEP_GRACE = timedelta(minutes=1)
+"""How long after a plan's timeout its temporary Applications are still safe from the sweep."""
 _MAX_PARALLEL_CONFIGS = 8
 """How many targets resolve their config at the same time. The limit lets the first targets start
 rendering before all configs have been read."""
@@ -94,49 +102,50 @@ class ArgoCdAgent(Agent):
         """Stop the plan and delete the Applications that it may have created."""
         self._renderer.cancel(context.invocation_id)
         await self._plans.cancel(context.invocation_id)
+
+        # Another worker may have started the plan, so try every name that it could have used.
         side = await configure_side(context.side, self._tools, context.workspace_id)
         with translate_errors(side.secrets):
-            server, application = self._servers.get_or_create(side.config), side.application
+            server = self._servers.get_or_create(side.config)
+            application = side.application
             project = side.config.get_temporary_project(application.spec.project)
-            for render_name in RENDER_NAMES:
-                name = make_temporary_name(application.name, context.invocation_id, render_name)
+            for purpose in RenderPurpose:
+                name = make_temporary_name(application.name, context.invocation_id, purpose)
                 await delete_temporary_app(server.client, name, project, application.namespace)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
     ) -> Leftovers:
-        """Delete orphaned temporary Applications from the Argo CD server of `config`.
+        """Delete old temporary Applications, except those of the running invocations in `live`.
 
-        If its connection settings vary by target, sweep every server that this process has used.
+        If `config` doesn't identify one server, sweep every server that this process has used.
         """
-        server_fields = {key: config[key] for key in _SERVER_KEYS if key in config}
-        if "serverUrl" not in server_fields or any(
-            map(is_template_or_reference, server_fields.values())
-        ):
-            servers, timeout, secrets = self._servers.list_all(), DEFAULT_TIMEOUT, []
+        server_config = _read_server_config(config)
+        if server_config is None:
+            servers = self._servers.list_all()
+            plan_timeout = DEFAULT_TIMEOUT
+            secrets = []
         else:
-            server_config = CONFIG.read({**server_fields, "template": "unused"})
             servers = [self._servers.get_or_create(server_config)]
-            timeout, secrets = server_config.timeout, [server_config.api_key]
-        min_age = max(older_than, timeout + _SWEEP_GRACE)
+            plan_timeout = server_config.timeout
+            secrets = [server_config.api_key]
+
+        min_age = max(older_than, plan_timeout + _SWEEP_GRACE)
+        removed_count = 0
+        stuck: list[str] = []
         with translate_errors(secrets):
-            results = [
-                await sweep_server(
-                    server.client,
-                    server.url,
-                    older_than=min_age,
-                    running_ids=live,
-                    now=self._tools.clock.now(),
+            for server in servers:
+                now = self._tools.clock.now()
+                leftovers = await sweep_server(
+                    server.client, server.url, older_than=min_age, running_ids=live, now=now
                 )
-                for server in servers
-            ]
-        return Leftovers(
-            sum(result.removed for result in results),
-            tuple(name for result in results for name in result.stuck),
-        )
+                removed_count += leftovers.removed
+                stuck.extend(leftovers.stuck)
+        return Leftovers(removed_count, tuple(stuck))
 
     async def close(self) -> None:
         """Stop all plans, delete their Applications and close all connections."""
+        # The connections close last, because canceled renders need them for their deletions.
         await self._plans.close()
         await self._renderer.close()
         await self._servers.close()
@@ -148,7 +157,9 @@ class ArgoCdAgent(Agent):
             )
         with translate_errors(side.secrets):
             server = self._servers.get_or_create(side.config)
-        seconds, phases = side.config.timeout.total_seconds(), PhaseTimer(self._tools.clock)
+
+        seconds = side.config.timeout.total_seconds()
+        phases = PhaseTimer(self._tools.clock)
         try:
             # Start the timeout inside the semaphore: hundreds of targets may be waiting for it.
             async with server.target_semaphore, asyncio.timeout(seconds):
@@ -163,71 +174,9 @@ class ArgoCdAgent(Agent):
             ) from None
 
 
-class BackgroundPlans:
-    """Runs one task for each invocation, and gives its result to the first caller that asks.
-
-    A result that nobody fetches within `result_ttl` is dropped: the next call may have gone to
-    another worker, which makes its own plan.
-    """
-
-    def __init__(self, result_ttl: timedelta = _RESULT_TTL) -> None:
-        self._result_ttl = result_ttl
-        self._tasks: dict[InvocationId, asyncio.Task[Outcome]] = {}
-
-    def __len__(self) -> int:
-        return len(self._tasks)
-
-    async def wait_for_result(
-        self,
-        invocation_id: InvocationId,
-        start: Callable[[], Awaitable[Outcome]],
-        *,
-        timeout: timedelta,
-    ) -> Outcome | None:
-        """Return the result, or None if the plan is still running. The first call starts it."""
-        task = self._tasks.get(invocation_id) or self._start(invocation_id, start)
-        await asyncio.wait({task}, timeout=timeout.total_seconds())
-        if not task.done():
-            return None
-        self._remove_finished_task(invocation_id, task)
-        if task.cancelled():
-            # A CancelledError would look as if the caller itself was canceled.
-            raise AgentUnavailable("the plan was canceled while it ran")
-        return task.result()
-
-    async def cancel(self, invocation_id: InvocationId) -> None:
-        """Cancel a plan, if it's running."""
-        task = self._tasks.pop(invocation_id, None)
-        if task is not None:
-            await _cancel_tasks([task])
-
-    async def close(self) -> None:
-        """Cancel all plans."""
-        tasks = list(self._tasks.values())
-        self._tasks.clear()
-        await _cancel_tasks(tasks)
-
-    def _start(
-        self, invocation_id: InvocationId, start: Callable[[], Awaitable[Outcome]]
-    ) -> asyncio.Task[Outcome]:
-        """Start a plan in the background. An uncollected result expires after `result_ttl`."""
-        task = self._tasks[invocation_id] = asyncio.ensure_future(start())
-        loop, seconds = asyncio.get_running_loop(), self._result_ttl.total_seconds()
-        task.add_done_callback(
-            lambda _: loop.call_later(seconds, self._remove_finished_task, invocation_id, task)
-        )
-        return task
-
-    def _remove_finished_task(
-        self, invocation_id: InvocationId, task: asyncio.Task[Outcome]
-    ) -> None:
-        if self._tasks.get(invocation_id) is task:
-            del self._tasks[invocation_id]
-        if not task.cancelled():
-            task.exception()  # otherwise asyncio logs an unretrieved exception
-
-
-async def _cancel_tasks(tasks: "list[asyncio.Task[Outcome]]") -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+def _read_server_config(config: JsonObject) -> ArgoCdConfig | None:
+    """Return the connection settings, or None if they can't be resolved without a target."""
+    fields = {key: config[key] for key in _SERVER_KEYS if key in config}
+    if "serverUrl" not in fields or any(map(is_template_or_reference, fields.values())):
+        return None
+    return CONFIG.read({**fields, "template": "unused"})  # the schema requires a template

@@ -17,12 +17,13 @@ from foretell.kubernetes.argocd.server.query import can_render_revision, embed_a
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (
-    PROPOSED,
+    TEMPORARY_NAME_GLOB,
+    RenderPurpose,
     delete_temporary_app,
     make_temporary_application,
     make_temporary_name,
-    restore_tracking,
 )
+from foretell.kubernetes.argocd.server.tracking import restore_tracking
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
@@ -87,7 +88,7 @@ async def render_parent(
     is_unchanged = live_app is not None and live_app.spec == parent.spec
     if not is_unchanged or (commits and not can_render_revision(desired.spec)):
         with explain_forbidden(
-            f"create and delete applications {parent.spec.project}/*-plan-????????"
+            f"create and delete applications {parent.spec.project}/{TEMPORARY_NAME_GLOB}"
         ):
             return await _render_temporary(client, desired, live_app)
     revision = join_target_revisions(desired.sources) if commits else ""
@@ -103,7 +104,7 @@ async def _render_temporary(
     """Create a temporary copy of the Application, return its manifests, and delete it."""
     invocation_id = InvocationId(new_id())
     project, namespace = desired.spec.project, desired.namespace
-    name = make_temporary_name(desired.name, invocation_id, PROPOSED)
+    name = make_temporary_name(desired.name, invocation_id, RenderPurpose.PROPOSED)
     types = [
         infer_source_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)

@@ -39,7 +39,7 @@ from foretell.kubernetes.argocd.server.render import (
 from foretell.kubernetes.argocd.server.side import ApplicationSide
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.template import JsonMap
-from foretell.kubernetes.argocd.server.temporary_application import MERGE_BASE
+from foretell.kubernetes.argocd.server.temporary_application import RenderPurpose
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -138,7 +138,7 @@ class ApplicationPlanner:
 
         with translate_errors(head.secrets):
             head_target = await find_target(context, head, server, self._tools)
-            base_target = replace(head_target, side=base, render_name=MERGE_BASE)
+            base_target = replace(head_target, side=base, purpose=RenderPurpose.MERGE_BASE)
             current = make_current_query(head_target)
             base_query = await self._make_proposed_query(base_target, current)
             head_query = await self._make_proposed_query(head_target, current)

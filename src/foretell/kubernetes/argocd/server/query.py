@@ -22,8 +22,7 @@ from foretell.kubernetes.argocd.server.sources import (
 )
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.server.temporary_application import (
-    CURRENT,
-    PROPOSED,
+    RenderPurpose,
     TemporaryApplication,
     make_temporary_application,
     make_temporary_name,
@@ -49,7 +48,7 @@ class ApplicationTarget:
 
     If `live_app` contained secrets from the inventory, they were replaced with placeholders and
     `has_placeholders` is set. The current side is then rendered with a temporary Application.
-    `render_name` distinguishes the temporary Application for `side` from the invocation's others.
+    `purpose` distinguishes the temporary Application for `side` from the invocation's others.
     """
 
     context: DispatchContext
@@ -58,7 +57,7 @@ class ApplicationTarget:
     server: ArgoCdServer
     live_app: Application | None
     has_placeholders: bool = False
-    render_name: str = PROPOSED
+    purpose: RenderPurpose = RenderPurpose.PROPOSED
 
     @property
     def desired(self) -> DesiredApplication:
@@ -256,12 +255,12 @@ def _make_query(
     types: Sequence[str],
     *,
     live_ref: ApplicationRef | None,
-    render_name: str,
+    purpose: RenderPurpose,
 ) -> ManifestQuery:
     """Return the query that renders `application` with `sources` in place of its own.
 
     `types` has each source's type, such as Helm, or "" if unknown. Without `live_ref`, the query
-    uses a temporary Application, whose name is derived from `render_name`. Queries of different
+    uses a temporary Application, whose name is derived from `purpose`. Queries of different
     plans never share a render, because a branch may get new commits between two plans.
     """
     sources = embed_application_name(target.live_app, application, sources, types)
@@ -270,7 +269,7 @@ def _make_query(
     inputs = (target.server.url, target.context.plan_id, project, destination)
     return ManifestQuery(
         digest("argocd-render", *inputs, [source.fields for source in sources]),
-        live_ref or _make_temporary_application(target, application, sources, render_name),
+        live_ref or _make_temporary_application(target, application, sources, purpose),
         # With several sources, the commits can't be verified: the server reports at most one.
         commit=sources[0].target_revision if len(sources) == 1 else "",
         # A repository may have overrides for one name in `.argocd-source-<name>.yaml`.
@@ -300,11 +299,11 @@ def _make_temporary_application(
     target: ApplicationTarget,
     application: DesiredApplication,
     sources: Sequence[ApplicationSource],
-    render_name: str,
+    purpose: RenderPurpose,
 ) -> TemporaryApplication:
     invocation_id = target.context.invocation_id
     return make_temporary_application(
-        make_temporary_name(target.desired.name, invocation_id, render_name),
+        make_temporary_name(target.desired.name, invocation_id, purpose),
         application,
         sources=sources,
         project=target.side.config.get_temporary_project(application.spec.project),
@@ -332,7 +331,7 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
         sources,
         [infer_source_type(source, index, live_app) for index, source in enumerate(sources)],
         live_ref=_make_live_ref(target, revision),
-        render_name=CURRENT,
+        purpose=RenderPurpose.CURRENT,
     )
 
 
@@ -440,7 +439,7 @@ def _make_query_for_desired_app(
         application.sources,
         types,
         live_ref=live_ref,
-        render_name=target.render_name,
+        purpose=target.purpose,
     )
 
 

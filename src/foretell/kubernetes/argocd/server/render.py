@@ -20,12 +20,13 @@ from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import ApplicationRef, ApplicationTarget, ManifestQuery
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.temporary_application import (
-    PROPOSED,
+    TEMPORARY_NAME_GLOB,
+    RenderPurpose,
     TemporaryApplication,
     delete_temporary_app,
     make_temporary_name,
-    restore_tracking,
 )
+from foretell.kubernetes.argocd.server.tracking import restore_tracking
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
 from foretell.system.memory_cache import MemoryCache
@@ -78,8 +79,12 @@ class ServerRenderer:
         )
 
         async def detect() -> str:
-            name = make_temporary_name(application.name, context.invocation_id, PROPOSED)
-            permission = f"get repositories, and create applications {project}/*-plan-????????"
+            name = make_temporary_name(
+                application.name, context.invocation_id, RenderPurpose.PROPOSED
+            )
+            permission = (
+                f"get repositories, and create applications {project}/{TEMPORARY_NAME_GLOB}"
+            )
             with self._track_task(), explain_forbidden(permission):
                 return await target.server.client.detect_source_type(
                     sources[index], name=name, project=project, index=index
@@ -120,7 +125,7 @@ class ServerRenderer:
         self, client: ArgoCD, application: TemporaryApplication, query: ManifestQuery
     ) -> RenderedApplication:
         name, project, namespace = application.name, application.project, application.namespace
-        permission = f"create, update and delete applications {project}/*-plan-????????"
+        permission = f"create, update and delete applications {project}/{TEMPORARY_NAME_GLOB}"
         try:
             with explain_forbidden(permission):
                 await client.create_application(application.document)
