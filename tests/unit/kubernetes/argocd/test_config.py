@@ -5,13 +5,10 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.server.build_variables import BuildVariables, make_name_independent
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.models import Application
-from foretell.kubernetes.argocd.server.sources import (
-    BuildVariables,
-    infer_source_type,
-    make_name_independent,
-)
+from foretell.kubernetes.argocd.server.sources import infer_source_type
 from foretell.kubernetes.argocd.spec import ApplicationSource
 
 VALID_CONFIG: dict[str, Any] = {
@@ -86,15 +83,15 @@ def make_original(**status: Any) -> Application:
         ({**SOURCE, "helm": {"releaseName": "web"}}, None, "Helm"),
         ({**SOURCE, "kustomize": {"version": "v5"}}, make_original(sourceType="Helm"), "Kustomize"),
         ({"repoURL": "x", "ref": "values"}, None, "Ref"),
-        (SOURCE, None, ""),
-        (SOURCE, make_original(), ""),
+        (SOURCE, None, None),
+        (SOURCE, make_original(), None),
         (SOURCE, make_original(sourceType="Helm"), "Helm"),
-        ({**SOURCE, "path": "other"}, make_original(sourceType="Helm"), ""),
+        ({**SOURCE, "path": "other"}, make_original(sourceType="Helm"), None),
         ({**SOURCE, "targetRevision": "x"}, make_original(sourceTypes=["Kustomize"]), "Kustomize"),
     ],
 )
 def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
-    source: dict[str, Any], existing: Application | None, type: str
+    source: dict[str, Any], existing: Application | None, type: str | None
 ) -> None:
     assert infer_source_type(ApplicationSource(source), 0, existing) == type
 

@@ -123,6 +123,20 @@ class Application(ArgoCdModel):
         """Return `metadata.name`."""
         return self.metadata.name
 
+    @property
+    def synced_revisions(self) -> list[str] | None:
+        """Return each source's deployed revision, or None if the sources aren't synced."""
+        sync = self.status.sync
+        sources = self.spec.sources
+        revisions = list(sync.revisions) if self.spec.has_multiple_sources else [sync.revision]
+        if sync.status != "Synced" or len(revisions) != len(sources) or not all(revisions):
+            return None
+
+        synced_sources = sync.compared_to.sources  # older Argo CD versions omit this
+        if synced_sources and synced_sources != sources:
+            return None  # the spec was edited, and the status is out of date
+        return revisions
+
 
 class ManifestResponse(ArgoCdModel):
     """`repositoryManifestResponse`: each manifest is one object as JSON text.
@@ -138,3 +152,8 @@ class SourceDetails(ArgoCdModel):
     """`repositoryRepoAppDetailsResponse`: `type` is Helm, Kustomize, Directory or Plugin."""
 
     type: str = ""
+
+
+def get_argocd_namespace(application: Application | None) -> str:
+    """Return the namespace of Argo CD itself, which is `argocd` by default."""
+    return (application.status.controller_namespace if application else "") or "argocd"

@@ -9,11 +9,12 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.definitions import Documents, index_documents
 from foretell.kubernetes.argocd.inventory import build_manifest
+from foretell.kubernetes.argocd.server.build_variables import embed_application_name
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.errors import explain_forbidden
-from foretell.kubernetes.argocd.server.models import Application
-from foretell.kubernetes.argocd.server.query import can_render_revision, embed_application_name
+from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
+from foretell.kubernetes.argocd.server.query import can_render_revision
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (
@@ -110,10 +111,13 @@ async def _render_temporary(
         or await client.detect_source_type(source, name=name, project=project, index=index)
         for index, source in enumerate(desired.sources)
     ]
+    sources = embed_application_name(
+        desired, desired.sources, types, argocd_namespace=get_argocd_namespace(live_app)
+    )
     temporary = make_temporary_application(
         name,
         desired,
-        sources=embed_application_name(live_app, desired, desired.sources, types),
+        sources=sources,
         project=project,
         invocation_id=invocation_id,
         created_at=SystemClock().now(),

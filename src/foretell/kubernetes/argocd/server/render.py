@@ -1,10 +1,18 @@
-"""Get the manifests of an Application from Argo CD."""
+"""Fetch the manifests of an Application from Argo CD.
+
+A `ManifestQuery` names either a live Application, or a temporary copy that is created for the
+render and deleted afterward. Each *invocation* (one run of the agent for one Application) makes its
+own queries, but equal queries share one render through a cache.
+
+The cache runs a render in a separate task, which outlives a canceled caller. `ServerRenderer`
+tracks these tasks, so that it can stop them without leaving temporary Applications behind.
+"""
 
 import asyncio
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -17,8 +25,9 @@ from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER, explain_forbidden
 from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
-from foretell.kubernetes.argocd.server.query import ApplicationRef, ApplicationTarget, ManifestQuery
+from foretell.kubernetes.argocd.server.query import ApplicationRef, ManifestQuery
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
+from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.temporary_application import (
     TEMPORARY_NAME_GLOB,
     RenderPurpose,
@@ -39,11 +48,14 @@ _COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
 
 @dataclass(frozen=True, slots=True)
 class RenderedApplication(Manifests):
-    """The manifests of an Application.
+    """The manifests of an Application, as JSON documents separated by `---`.
 
-    If Argo CD can't render the Application, `error` says why, and the manifests are stubs of
-    objects that its status lists. `objects_with_temporary_name` has `KIND/NAME` of each object that
-    still contains the name of the temporary Application.
+    Attributes:
+        error: Why Argo CD couldn't render the Application. If set, the text has at most the stubs
+            from `make_deleted_object_stubs`.
+        revision: The rendered commit, if Argo CD reported one.
+        objects_with_temporary_name: `KIND/NAME` of each object that still contains the name of the
+            temporary Application.
     """
 
     error: str = ""
@@ -63,7 +75,7 @@ class ServerRenderer:
     async def render(self, server: ArgoCdServer, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
 
-        The render continues if the caller is canceled, because other targets may share it.
+        The render continues if the caller is canceled, because other invocations may share it.
         """
         return await self._cache.get_or_create(
             query.key, lambda: self._render(server.client, query)
@@ -71,7 +83,8 @@ class ServerRenderer:
 
     async def detect_type(self, target: ApplicationTarget, index: int) -> str:
         """Return the type that the server detects for a source of the desired Application."""
-        application, context = target.desired, target.context
+        application = target.desired
+        context = target.context
         project = target.side.config.get_temporary_project(application.spec.project)
         sources = application.sources
         key = digest(
@@ -113,18 +126,22 @@ class ServerRenderer:
 
     async def _render(self, client: ArgoCD, query: ManifestQuery) -> RenderedApplication:
         application = query.application
-        if isinstance(application, TemporaryApplication):
-            with self._track_task(application.invocation_id):
-                return await self._render_temporary(client, application, query)
         with self._track_task():
+            if isinstance(application, TemporaryApplication):
+                with self._allow_cancel(application.invocation_id):
+                    return await self._render_temporary(client, application, query)
+
             RENDERS.labels(of="original").inc()
-            response = await _render_and_verify(client, application, query.commit)
-            return _make_rendered_application(response.manifests, query, response.revision)
+            response = await _render_and_verify(client, query)
+            text = _SEPARATOR.join(response.manifests)
+            return RenderedApplication(text, namespace=query.namespace, revision=response.revision)
 
     async def _render_temporary(
         self, client: ArgoCD, application: TemporaryApplication, query: ManifestQuery
     ) -> RenderedApplication:
-        name, project, namespace = application.name, application.project, application.namespace
+        name = application.name
+        project = application.project
+        namespace = application.namespace
         permission = f"create, update and delete applications {project}/{TEMPORARY_NAME_GLOB}"
         try:
             with explain_forbidden(permission):
@@ -132,94 +149,60 @@ class ServerRenderer:
             if application.invocation_id in self._canceled_invocations:
                 raise AgentUnavailable(f"the render of {application.original_name} was canceled")
             RENDERS.labels(of="temporary").inc()
-            response = await _render_and_verify(client, application, query.commit)
+            response = await _render_and_verify(client, query)
         except NotFound as error:
             # `abandon` or a sweep deleted the Application before it was rendered.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
         finally:
             await delete_temporary_app(client, name, project, namespace)
-        manifests, objects_with_temporary_name = restore_tracking(
-            response.manifests, name, application.original_name, namespace
-        )
-        return _make_rendered_application(
-            manifests, query, response.revision, objects_with_temporary_name
+
+        restored = restore_tracking(response.manifests, name, application.original_name, namespace)
+        return RenderedApplication(
+            _SEPARATOR.join(restored.manifests),
+            namespace=query.namespace,
+            revision=response.revision,
+            objects_with_temporary_name=tuple(restored.objects_with_temporary_name),
         )
 
     @contextmanager
-    def _track_task(self, invocation_id: InvocationId | None = None) -> Iterator[None]:
-        """Let `close` cancel the current task and wait for it.
-
-        With `invocation_id`, also record that this invocation is rendering, which `cancel` checks.
-        """
+    def _track_task(self) -> Iterator[None]:
+        """Let `close` cancel the current task and wait for it."""
         task = asyncio.current_task()
         assert task is not None, "called in a task"
         self._running_tasks.add(task)
-        if invocation_id is not None:
-            self._render_counts[invocation_id] += 1
         try:
             yield
         finally:
             self._running_tasks.discard(task)
-            if invocation_id is not None:
-                self._record_render_end(invocation_id)
 
-    def _record_render_end(self, invocation_id: InvocationId) -> None:
-        """Count one render as finished. After the last one, forget the invocation."""
-        self._render_counts[invocation_id] -= 1
-        if not self._render_counts[invocation_id]:
-            del self._render_counts[invocation_id]
-            self._canceled_invocations.discard(invocation_id)
-
-
-def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
-    """Return stub manifests for the objects in an Application's status that `proposed` lacks."""
-    proposed_objects = set()
-    if proposed is not None:
-        for manifest in map(json.loads, filter(None, proposed.text.split(_SEPARATOR))):
-            metadata = manifest.get("metadata") or {}
-            # In the status, cluster-scoped objects have no namespace.
-            for namespace in ("", metadata.get("namespace") or proposed.namespace):
-                proposed_objects.add((manifest.get("kind"), namespace, metadata.get("name")))
-    manifests = (
-        {
-            "apiVersion": f"{resource.group}/{resource.version}".lstrip("/"),
-            "kind": resource.kind,
-            "metadata": resource.model_dump(include={"name", "namespace"}, exclude_defaults=True),
-        }
-        for resource in live_app.status.resources
-        if (resource.kind, resource.namespace, resource.name) not in proposed_objects
-    )
-    return _SEPARATOR.join(map(json.dumps, manifests))
+    @contextmanager
+    def _allow_cancel(self, invocation_id: InvocationId) -> Iterator[None]:
+        """Let `cancel` mark the invocation as canceled, until its last running render ends."""
+        self._render_counts[invocation_id] += 1
+        try:
+            yield
+        finally:
+            self._render_counts[invocation_id] -= 1
+            if not self._render_counts[invocation_id]:
+                del self._render_counts[invocation_id]
+                self._canceled_invocations.discard(invocation_id)
 
 
-def _make_rendered_application(
-    manifests: Sequence[str],
-    query: ManifestQuery,
-    revision: str,
-    objects_with_temporary_name: Sequence[str] = (),
-) -> RenderedApplication:
-    return RenderedApplication(
-        _SEPARATOR.join(manifests),
-        namespace=query.namespace,
-        revision=revision,
-        objects_with_temporary_name=tuple(objects_with_temporary_name),
-    )
-
-
-async def _render_and_verify(
-    client: ArgoCD, application: ApplicationRef | TemporaryApplication, commit: str
-) -> ManifestResponse:
-    """Render the Application, and check that the server rendered `commit`, if it's a commit id.
+async def _render_and_verify(client: ArgoCD, query: ManifestQuery) -> ManifestResponse:
+    """Render the Application, and check that the server rendered the expected commit.
 
     Retries without the server's cache after a cached error or a wrong commit. Raises AgentRejected
     if the commit is still wrong, or if the result is empty because of an error.
     """
+    application = query.application
+    commit = query.expected_revision
     try:
         response = await _request_manifests(client, application)
     except InvalidRequest as error:
         if CACHED_ERROR_MARKER not in error.message:
             raise
         response = await _request_manifests(client, application, no_cache=True)
+
     if _is_wrong_commit(response.revision, commit):
         response = await _request_manifests(client, application, no_cache=True)
     if _is_wrong_commit(response.revision, commit):
@@ -228,6 +211,8 @@ async def _render_and_verify(
             f"{response.revision}. Its cache is stale: refresh the Application and plan again",
             reason="stale",
         )
+
+    # An Application may really have no objects. Its conditions distinguish that from a failure.
     if not response.manifests:
         await _raise_on_error_conditions(client, application)
     return response
@@ -241,7 +226,8 @@ async def _request_manifests(
 ) -> ManifestResponse:
     revision = ""
     if isinstance(application, ApplicationRef):
-        revision, no_cache = application.revision, no_cache or application.no_cache
+        revision = application.revision
+        no_cache = no_cache or application.no_cache
     return await client.render_application(
         application.name,
         project=application.project,
@@ -251,9 +237,9 @@ async def _request_manifests(
     )
 
 
-def _is_wrong_commit(rendered: str, expected: str) -> bool:
-    """Return whether the commits differ. False if `rendered` is "" or `expected` isn't a SHA."""
-    if not rendered or not _COMMIT.fullmatch(expected):
+def _is_wrong_commit(rendered: str, expected: str | None) -> bool:
+    """Return whether two commit ids differ. A branch, a tag or a missing id can't be checked."""
+    if not rendered or not expected or not _COMMIT.fullmatch(expected):
         return False
     return not (rendered.startswith(expected) or expected.startswith(rendered))
 
@@ -269,3 +255,29 @@ async def _raise_on_error_conditions(
     if errors:
         details = "; ".join(f"{error.type}: {error.message}" for error in errors)
         raise AgentRejected(f"Argo CD could not render {application.name}: {details}")
+
+
+def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
+    """Return a stub (kind and name) for each object in the live status that `proposed` lacks.
+
+    If Argo CD can't render the live Application, the stubs take the place of its manifests, so
+    that the diff still shows the deletions.
+    """
+    proposed_objects = set()
+    if proposed is not None:
+        for manifest in map(json.loads, filter(None, proposed.text.split(_SEPARATOR))):
+            metadata = manifest.get("metadata") or {}
+            # In the status, cluster-scoped objects have no namespace.
+            for namespace in ("", metadata.get("namespace") or proposed.namespace):
+                proposed_objects.add((manifest.get("kind"), namespace, metadata.get("name")))
+
+    manifests = (
+        {
+            "apiVersion": f"{resource.group}/{resource.version}".lstrip("/"),
+            "kind": resource.kind,
+            "metadata": resource.model_dump(include={"name", "namespace"}, exclude_defaults=True),
+        }
+        for resource in live_app.status.resources
+        if (resource.kind, resource.namespace, resource.name) not in proposed_objects
+    )
+    return _SEPARATOR.join(map(json.dumps, manifests))

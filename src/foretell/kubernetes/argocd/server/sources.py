@@ -1,33 +1,10 @@
-"""The sources of an Application: types, revisions, and build variables.
+"""Inspect the sources of an Application: the entries of `spec.source` or `spec.sources`."""
 
-Argo CD names a Helm release after the Application unless `releaseName` is set, and replaces build
-variables such as `$ARGOCD_APP_NAME` in some parameters. A temporary Application has a different
-name, so the original's release name and variable values have to be written into its sources.
-"""
-
-import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Sequence
 
 from foretell.kubernetes.argocd.server.models import Application
-from foretell.kubernetes.argocd.spec import ApplicationSource, SourceType
-
-TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
-# Argo CD expands variables only in these fields. See its reposerver/repository and util/kustomize.
-_SUBSTITUTED_PATHS = (
-    "helm.parameters.*.value",
-    "helm.fileParameters.*.path",
-    "helm.valueFiles.*",
-    "kustomize.images.*",
-    "kustomize.commonLabels.*",
-    "directory.jsonnet.tlas.*.value",
-    "directory.jsonnet.extVars.*.value",
-    "plugin.env.*.value",
-)
-_ANNOTATION_PATHS = ("kustomize.commonAnnotations.*",)
-_VARIABLE = re.compile(r"\$\$|\$([A-Za-z_][A-Za-z0-9_]*)|\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
-"""The syntax of Go's `os.Expand`. `$$` is an escaped dollar sign."""
+from foretell.kubernetes.argocd.server.template import JsonMap
+from foretell.kubernetes.argocd.spec import ApplicationSource
 
 
 def join_target_revisions(sources: Sequence[ApplicationSource]) -> str:
@@ -35,24 +12,36 @@ def join_target_revisions(sources: Sequence[ApplicationSource]) -> str:
     return ", ".join(source.revision for source in sources)
 
 
-def infer_source_type(source: ApplicationSource, index: int, live_app: Application | None) -> str:
-    """Return the type of a source, such as Helm, or "" if Argo CD has to detect it.
+def list_tool_options(sources: Sequence[ApplicationSource]) -> list[JsonMap]:
+    """Return the `helm`, `kustomize`, `plugin` and `directory` blocks of the sources."""
+    return [options for source in sources for options in source.list_options()]
+
+
+def infer_source_type(
+    source: ApplicationSource, index: int, live_app: Application | None
+) -> str | None:
+    """Return the type of the source at `index`, such as Helm, or None if Argo CD has to detect it.
 
     A source that doesn't declare a type inherits it from the live source in the same directory.
     """
     if source.declared_type:
         return source.declared_type
     if live_app is None:
-        return ""
-    live_sources, types = live_app.spec.sources, live_app.status.detected_types
-    if len(types) != len(live_sources) or not all(types):
-        return ""
-    pairs = list(zip(live_sources, types, strict=True))
-    # Prefer the source at the same index.
-    for live_source, type in pairs[index : index + 1] + pairs:
-        if (live_source.repo_url, live_source.path) == (source.repo_url, source.path):
-            return type
-    return ""
+        return None
+
+    live_sources = live_app.spec.sources
+    live_types = live_app.status.detected_types
+    if len(live_types) != len(live_sources) or not all(live_types):
+        return None  # the status is incomplete or out of date
+
+    matching_indexes = [
+        live_index
+        for live_index, live_source in enumerate(live_sources)
+        if (live_source.repo_url, live_source.path) == (source.repo_url, source.path)
+    ]
+    if index in matching_indexes:
+        return live_types[index]
+    return live_types[matching_indexes[0]] if matching_indexes else None
 
 
 def prefix_with_source(message: str, sources: Sequence[ApplicationSource]) -> str:
@@ -64,79 +53,22 @@ def prefix_with_source(message: str, sources: Sequence[ApplicationSource]) -> st
     """
     if len(sources) < 2:
         return message
-    identifiers = ((item.target_revision, item.path, item.chart, item.repo_url) for item in sources)
-    scores = [sum(text in message for text in texts if text) for texts in identifiers]
+
+    scores = [_count_mentions(source, message) for source in sources]
     best = max(scores)
     if best and scores.count(best) == 1:
         index = scores.index(best)
         return f"{_describe_source(index, sources[index])}: {message}"
+
     titles = ", ".join(_describe_source(index, source) for index, source in enumerate(sources))
     return f"one of {titles}: {message}"
+
+
+def _count_mentions(source: ApplicationSource, message: str) -> int:
+    identifiers = (source.target_revision, source.path, source.chart, source.repo_url)
+    return sum(identifier in message for identifier in identifiers if identifier)
 
 
 def _describe_source(index: int, source: ApplicationSource) -> str:
     path = source.chart or source.path or source.ref or "."
     return f"source #{index + 1} ({source.repo_url} {path} at {source.revision})"
-
-
-@dataclass(frozen=True, slots=True)
-class BuildVariables:
-    """The values of Argo CD's build variables for the original Application.
-
-    `sources` provide `$ARGOCD_APP_SOURCE_TARGET_REVISION`. They have the original `targetRevision`,
-    such as `main`, even if a specific commit is rendered.
-    """
-
-    app_name: str
-    project_name: str
-    sources: Sequence[ApplicationSource]
-
-    def substitute(self, source: ApplicationSource, index: int) -> ApplicationSource:
-        """Return the source with build variables such as `$ARGOCD_APP_NAME` expanded."""
-        values = {
-            "ARGOCD_APP_NAME": self.app_name,
-            "ARGOCD_APP_PROJECT_NAME": self.project_name,
-            TARGET_REVISION_VARIABLE: self.sources[index].target_revision,
-        }
-
-        def expand(text: str) -> str:
-            return _VARIABLE.sub(lambda match: values.get(match[1] or match[2], match[0]), text)
-
-        paths = list(_SUBSTITUTED_PATHS)
-        if source.get_options(SourceType.KUSTOMIZE).get("commonAnnotationsEnvsubst"):
-            paths += _ANNOTATION_PATHS
-        for path in paths:
-            source = ApplicationSource(_transform_at(source.fields, path.split("."), expand))
-        return source
-
-
-def make_name_independent(
-    sources: Sequence[ApplicationSource],
-    types: Sequence[str],
-    application_name: str,
-    environment: BuildVariables,
-) -> list[ApplicationSource]:
-    """Return sources that render the same in an Application of any name."""
-    sources = [
-        _embed_release_name(source, application_name) if type == SourceType.HELM else source
-        for source, type in zip(sources, types, strict=True)
-    ]
-    return [environment.substitute(source, index) for index, source in enumerate(sources)]
-
-
-def _embed_release_name(source: ApplicationSource, application_name: str) -> ApplicationSource:
-    name = source.get_release_name(application_name)
-    return source.with_fields(helm={**source.get_options(SourceType.HELM), "releaseName": name})
-
-
-def _transform_at(value: Any, path: Sequence[str], transform: Callable[[str], str]) -> Any:
-    """Apply `transform` to the string at `path`. `*` matches every item of a list or map."""
-    if not path:
-        return transform(value) if isinstance(value, str) else value
-    head, *subpath = path
-    if isinstance(value, list) and head == "*":
-        return [_transform_at(item, subpath, transform) for item in value]
-    if isinstance(value, dict):
-        keys = [key for key in value if head in ("*", key)]
-        return {**value, **{key: _transform_at(value[key], subpath, transform) for key in keys}}
-    return value

@@ -1,0 +1,125 @@
+"""Rewrite an Application's sources so that a temporary copy renders the same manifests.
+
+Argo CD names a Helm release after its Application, and expands build variables in some fields. A
+copy of `web` has another name, and perhaps another project and revision. So the original's values
+are written into its sources:
+
+    helm:                                         helm:
+      valueFiles: [$ARGOCD_APP_NAME.yaml]   ->      valueFiles: [web.yaml]
+                                                    releaseName: web
+
+The variables mirror `newEnv` in reposerver/repository/repository.go (Argo CD 3.5.13). Variables
+that are the same for the copy, such as `$ARGOCD_APP_NAMESPACE`, are left for Argo CD to expand.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from foretell.kubernetes.argocd.server.template import DesiredApplication
+from foretell.kubernetes.argocd.spec import ApplicationSource, SourceType
+
+TARGET_REVISION_VARIABLE = "ARGOCD_APP_SOURCE_TARGET_REVISION"
+# Argo CD expands variables only in these fields. Mirrors the calls of `Envsubst` in
+# reposerver/repository/repository.go and util/kustomize/kustomize.go.
+_SUBSTITUTED_PATHS = (
+    "helm.parameters.*.value",
+    "helm.fileParameters.*.path",
+    "helm.valueFiles.*",
+    "kustomize.images.*",
+    "kustomize.commonLabels.*",
+    "directory.jsonnet.tlas.*.value",
+    "directory.jsonnet.extVars.*.value",
+    "plugin.env.*.value",
+)
+_ANNOTATION_PATHS = ("kustomize.commonAnnotations.*",)
+_VARIABLE = re.compile(r"\$\$|\$(?P<bare>[A-Za-z_]\w*)|\$\{(?P<braced>[A-Za-z_]\w*)\}", re.ASCII)
+"""The syntax of Go's `os.Expand`. `$$` is an escaped dollar sign."""
+
+
+def embed_application_name(
+    application: DesiredApplication,
+    sources: Sequence[ApplicationSource],
+    types: Sequence[str | None],
+    *,
+    argocd_namespace: str,
+) -> list[ApplicationSource]:
+    """Write the release name and the build variables of `application` into `sources`.
+
+    Args:
+        sources: The Application's sources, pinned to the revisions to render.
+        types: The type of each source, such as `Helm`, or None if it's unknown.
+    """
+    # Mirrors `Application.InstanceName` in pkg/apis/application/v1alpha1/types.go.
+    instance_name = application.name
+    if application.namespace and application.namespace != argocd_namespace:
+        instance_name = f"{application.namespace}_{application.name}"
+
+    variables = BuildVariables(instance_name, application.spec.project, application.spec.sources)
+    return make_name_independent(sources, types, application.name, variables)
+
+
+@dataclass(frozen=True, slots=True)
+class BuildVariables:
+    """The values of Argo CD's build variables for the original Application.
+
+    `sources` provide `$ARGOCD_APP_SOURCE_TARGET_REVISION`. They have the original `targetRevision`,
+    such as `main`, even if a specific commit is rendered.
+    """
+
+    app_name: str
+    project_name: str
+    sources: Sequence[ApplicationSource]
+
+    def substitute(self, source: ApplicationSource, index: int) -> ApplicationSource:
+        """Return the source with build variables such as `$ARGOCD_APP_NAME` expanded."""
+        values = {
+            "ARGOCD_APP_NAME": self.app_name,
+            "ARGOCD_APP_PROJECT_NAME": self.project_name,
+            TARGET_REVISION_VARIABLE: self.sources[index].target_revision,
+        }
+
+        def get_value(match: re.Match[str]) -> str:
+            return values.get(match["bare"] or match["braced"], match.group())
+
+        expand = partial(_VARIABLE.sub, get_value)
+        paths = list(_SUBSTITUTED_PATHS)
+        if source.get_options(SourceType.KUSTOMIZE).get("commonAnnotationsEnvsubst"):
+            paths += _ANNOTATION_PATHS
+        for path in paths:
+            source = ApplicationSource(_transform_at(source.fields, path.split("."), expand))
+        return source
+
+
+def make_name_independent(
+    sources: Sequence[ApplicationSource],
+    types: Sequence[str | None],
+    application_name: str,
+    variables: BuildVariables,
+) -> list[ApplicationSource]:
+    """Return sources that render the same in an Application of any name."""
+    sources = [
+        _embed_release_name(source, application_name) if type == SourceType.HELM else source
+        for source, type in zip(sources, types, strict=True)
+    ]
+    return [variables.substitute(source, index) for index, source in enumerate(sources)]
+
+
+def _embed_release_name(source: ApplicationSource, application_name: str) -> ApplicationSource:
+    name = source.get_release_name(application_name)
+    return source.with_fields(helm={**source.get_options(SourceType.HELM), "releaseName": name})
+
+
+def _transform_at(value: Any, path: Sequence[str], transform: Callable[[str], str]) -> Any:
+    """Apply `transform` to the string at `path`. `*` matches every item of a list or map."""
+    if not path:
+        return transform(value) if isinstance(value, str) else value
+    segment, *subpath = path
+    if isinstance(value, list) and segment == "*":
+        return [_transform_at(item, subpath, transform) for item in value]
+    if isinstance(value, dict):
+        keys = [key for key in value if segment in ("*", key)]
+        return {**value, **{key: _transform_at(value[key], subpath, transform) for key in keys}}
+    return value
