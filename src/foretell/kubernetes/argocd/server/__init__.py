@@ -1,6 +1,13 @@
-"""The `argo-cd` agent: see docs/guides/argo-cd-server.md.
+"""The `argo-cd` agent, which has a running Argo CD server render the Applications to compare.
 
-`agent` keeps one background task for each target, and `plan` has its steps. `query` finds the live
-Application and decides which Application to render for each side, `render` gets the manifests, and
-`application_diff` compares the Application itself. Start reading at `plan.py`.
+The entry points are `agent.py`, which plans one Application, and `discovery.py`, which finds the
+Applications that a commit affects. See docs/guides/argo-cd-server.md for the user's view.
+
+Start reading at `plan.py`. A plan takes these steps:
+
+1. `side.py` resolves the agent's config (`config.py`) into the desired Application (`template.py`).
+2. `target.py` looks up the live Application.
+3. `query.py` chooses between rendering that and a temporary copy (`temporary_application.py`).
+4. `render.py` fetches the manifests through the REST API (`client.py`).
+5. `plan.py` compares the manifests, and `application_diff.py` the Application itself.
 """

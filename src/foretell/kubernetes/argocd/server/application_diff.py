@@ -1,4 +1,8 @@
-"""Compare the Application object itself, for results of the kind `cr`."""
+"""Compare the live Application object with the desired one.
+
+Some changes, such as turning on `syncPolicy.automated.prune`, don't show in the rendered manifests.
+So a plan has a second result for the Application itself, of the kind `cr` (custom resource).
+"""
 
 import json
 import re
@@ -38,64 +42,24 @@ async def diff_applications(
     desired: JsonMap | None,
     diff_config: DiffConfig,
 ) -> ManifestDiff:
-    """Compare the live Application with the desired one. Pass None for a missing side."""
+    """Compare two Applications. `live_app` is None for a new one, `desired` for a removed one."""
     current = None if live_app is None else _normalize(_make_document(live_app))
     proposed = None if desired is None else _normalize(desired)
+
+    # A template may omit the namespace. Default to the live one, so that the two objects match.
     namespace = str(proposed["metadata"].get("namespace", "")) if proposed else ""
-    if live_app is not None:
-        namespace = namespace or live_app.metadata.namespace
-    before, after = (
-        None if side is None else Manifests(json.dumps(side), namespace=namespace)
-        for side in (current, proposed)
-    )
-    diff = await compare_manifests(
-        tools, before, after, replace(diff_config, kind=CR, use_cache=False, has_findings=False)
-    )
+    if not namespace and live_app is not None:
+        namespace = live_app.metadata.namespace
+
+    old = Manifests(json.dumps(current), namespace=namespace) if current else None
+    new = Manifests(json.dumps(proposed), namespace=namespace) if proposed else None
+    diff_config = replace(diff_config, kind=CR, use_cache=False, has_findings=False)
+    diff = await compare_manifests(tools, old, new, diff_config)
+
     # Use an HMAC, because the hash covers the unmasked secrets.
     key = derive_key_with_id(tools.secret_key, "content")
     content_hash = digest_with_key(SCHEME, key.secret, proposed)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))
-
-
-def discount_planned_revision(result: KindResult, version: Version) -> KindResult:
-    """Stop counting a `targetRevision` that only changes to the planned version.
-
-    Every plan has that difference (RFC 0004, "ArgoCD"), and the manifests show its effect. Other
-    changes of the Application still count. The diff and both sides stay, for people and rules.
-    """
-    if len(result.resources) != 1 or not result.has_changes:
-        return result
-    (change,) = result.resources
-    if change.action is not Action.MODIFY or change.is_suppressed:
-        return result
-
-    others = tuple(field for field in change.fields if not _is_planned_revision(field, version))
-    if others == change.fields:
-        return result
-    if others:
-        return replace(result, resources=(assess_change(replace(change, fields=others)),))
-
-    unmasked = result.unmasked and replace(result.unmasked, changes=())
-    return replace(
-        result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
-    )
-
-
-def _is_planned_revision(field: FieldChange, version: Version) -> bool:
-    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
-    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
-    return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
-
-
-def differ_only_in_revisions(base: DesiredApplication, head: DesiredApplication) -> bool:
-    """Return whether two Applications are equal apart from each source's `targetRevision`."""
-    return _omit_revisions(base) == _omit_revisions(head)
-
-
-def _omit_revisions(application: DesiredApplication) -> JsonMap:
-    sources = [source.with_fields(targetRevision="").fields for source in application.spec.sources]
-    spec = {**application.spec.fields, "source": None, "sources": sources}
-    return {**application.document, "spec": spec}
 
 
 def _make_document(application: Application) -> JsonMap:
@@ -119,6 +83,52 @@ def _normalize(document: JsonMap) -> JsonMap:
     }
 
 
+def discount_planned_revision(result: KindResult, version: Version) -> KindResult:
+    """Don't count it as a change that `targetRevision` moves to the planned version.
+
+    If the template sets `targetRevision` from the version, a plan of `v1.5.0` has the change
+    `v1.4.0 -> v1.5.0` for every Application, even if its manifests stay the same. Other changed
+    fields still count. The diff text and both documents are kept, for readers and policy rules.
+    """
+    if len(result.resources) != 1 or not result.has_changes:
+        return result
+    (change,) = result.resources
+    if change.action is not Action.MODIFY or change.is_suppressed:
+        return result
+
+    other_fields = tuple(
+        field for field in change.fields if not _is_planned_revision(field, version)
+    )
+    if other_fields == change.fields:
+        return result
+    if other_fields:
+        return replace(result, resources=(assess_change(replace(change, fields=other_fields)),))
+
+    # Only the revision changed. Also clear the unmasked changes, which policy rules read.
+    unmasked = result.unmasked and replace(result.unmasked, changes=())
+    return replace(
+        result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
+    )
+
+
+def _is_planned_revision(field: FieldChange, version: Version) -> bool:
+    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
+    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
+    return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
+
+
+def differ_only_in_revisions(base: DesiredApplication, head: DesiredApplication) -> bool:
+    """Return whether two Applications are equal apart from each source's `targetRevision`."""
+    return _omit_revisions(base) == _omit_revisions(head)
+
+
+def _omit_revisions(application: DesiredApplication) -> JsonMap:
+    sources = [source.with_fields(targetRevision="").fields for source in application.spec.sources]
+    spec = {**application.spec.fields, "source": None, "sources": sources}
+    return {**application.document, "spec": spec}
+
+
 def has_plaintext_secrets(document: JsonMap) -> bool:
     """Return whether the Application has a secret, such as a password, as plain text."""
+    # `mask_value` returns the same object if it finds nothing to mask.
     return Secrets().mask_value(document) is not document

@@ -1,9 +1,24 @@
-"""Find the Applications that a commit affects, through apps of apps and ApplicationSets."""
+"""Find the Applications on an Argo CD server that a commit affects.
+
+A commit can change an Application's files, but also its definition, if a *parent* (an app of apps
+or an ApplicationSet) defines it. Parents can be nested:
+
+    Application/root              the commit adds a cluster to a file in its directory
+    └── ApplicationSet/web        so this child gets a new list element
+        └── Application/web-eu    and generates a new Application
+
+To *expand* a parent, Argo CD renders its children with and without the commit. A changed child may
+be a parent too, so this repeats until no parent is left to expand.
+
+If the current version of a parent isn't rendered, its children are taken from the live state.
+That provides only their names, so their manifests are empty (`{}`).
+"""
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.errors import Forbidden, ForetellError, InvalidRequest
@@ -51,26 +66,12 @@ _MISSING_PERMISSION = (
 class ArgoDiscovery:
     """The Applications that a commit affects.
 
-    `unknown` has an error message for each app of apps or ApplicationSet whose children couldn't be
-    determined, by its name.
+    Attributes:
+        unknown: An error message for each parent that couldn't be expanded, by its name.
     """
 
     affected: Sequence[AffectedApplication]
     unknown: Mapping[str, str]
-
-
-def convert_applications(
-    live_apps: Sequence[Application], repository: str
-) -> dict[NamespacedName, ApplicationSummary]:
-    """Convert the server's Applications to the inventory's model, skipping temporary ones."""
-    applications = {}
-    for live_app in live_apps:
-        metadata = live_app.metadata.model_dump(by_alias=True, mode="json")
-        types = live_app.status.detected_types
-        application = read_application(metadata, live_app.spec.fields, repository, types)
-        if not application.is_temporary:
-            applications[application.key] = application
-    return applications
 
 
 async def discover_applications(
@@ -89,75 +90,169 @@ async def discover_applications(
     return await _ApplicationFinder(client, live_apps, commit).run(change)
 
 
-class _ApplicationFinder:
-    """Renders parents level by level, and collects the children that they define.
+def convert_applications(
+    live_apps: Sequence[Application], repository: str
+) -> dict[NamespacedName, ApplicationSummary]:
+    """Convert the server's Applications to the inventory's model, skipping temporary ones."""
+    applications = {}
+    for live_app in live_apps:
+        metadata = live_app.metadata.model_dump(by_alias=True, mode="json")
+        types = live_app.status.detected_types
+        application = read_application(metadata, live_app.spec.fields, repository, types)
+        if not application.is_temporary:
+            applications[application.key] = application
+    return applications
 
-    A parent is an app of apps or an ApplicationSet. Its children are Applications or
-    ApplicationSets.
-    """
+
+class _Parent(NamedTuple):
+    kind: str
+    key: NamespacedName
+
+
+class _Children(NamedTuple):
+    applications: ChildDefinitions
+    application_sets: ChildDefinitions
+
+
+class _SetChange(NamedTuple):
+    """An ApplicationSet's manifest without and with the commit. None if it doesn't exist."""
+
+    old: JsonObject | None
+    new: JsonObject | None
+
+
+class _ApplicationFinder:
+    """Expands parents level by level, and collects the children that they define."""
 
     def __init__(
         self, client: ArgoCD, live_apps: Sequence[Application], commit: ProposedCommit
     ) -> None:
         self._client = client
         self._commit = commit
-        self._live_apps = {(item.metadata.namespace, item.name): item for item in live_apps}
+        self._live_apps = {(app.metadata.namespace, app.name): app for app in live_apps}
         self._current_apps = convert_applications(live_apps, commit.repository)
+        self._generated_apps = _group_by_application_set(live_apps)
         self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
-        self._rendered_parents: dict[NamespacedName, ApplicationSummary] = {}
-        # The current and proposed manifest of each ApplicationSet when it was last previewed:
-        self._previewed_sets: dict[NamespacedName, tuple[JsonObject | None, JsonObject | None]] = {}
-        # The children of each parent, as `[child kind][parent kind, parent key]`:
-        self._definitions: dict[str, dict[tuple[str, NamespacedName], ChildDefinitions]] = {
-            kind: {} for kind in _KINDS
-        }
-        self._errors: dict[tuple[str, NamespacedName], str] = {}
+
+        # The input of each parent's last expansion. A parent is expanded again if its own parent
+        # changes that input.
+        self._expanded_apps: dict[NamespacedName, ApplicationSummary] = {}
+        self._expanded_sets: dict[NamespacedName, _SetChange] = {}
+        # The result of that expansion:
+        self._children: dict[_Parent, _Children] = {}
+        self._errors: dict[_Parent, str] = {}
 
     async def run(self, change: CommitRange) -> ArgoDiscovery:
-        """Expand apps of apps and ApplicationSets, and return the affected Applications."""
-        application_sets = await self._read_application_sets()
+        live_sets = await self._read_application_sets()
+        pending_apps = self._list_pending_apps(change)
         for _ in range(MAX_DEPTH):
+            # Apps of apps go first, because they may define ApplicationSets.
             async with asyncio.TaskGroup() as group:
-                for parent in self._list_parents_to_render(change):
-                    group.create_task(self._record_children(parent))
-            await self._preview_changed_application_sets(application_sets)
-            if not self._list_parents_to_render(change):
+                for application in pending_apps:
+                    group.create_task(self._expand_app(application))
+            async with asyncio.TaskGroup() as group:
+                for key, set_change in self._find_pending_sets(live_sets):
+                    group.create_task(self._expand_set(key, set_change))
+
+            pending_apps = self._list_pending_apps(change)
+            if not pending_apps:
                 break
-        for parent in self._list_parents_to_render(change):
-            self._errors[APPLICATION, parent.key] = f"it is more than {MAX_DEPTH} levels deep"
-        render_errors = {
-            name: f"cannot tell which Applications {name} would define: {error}"
-            for (_kind, (_namespace, name)), error in sorted(self._errors.items())
-        }
-        applications = list(merge_renamed(self._list_applications(), self._current_apps))
+
+        for application in pending_apps:
+            parent = _Parent(APPLICATION, application.key)
+            self._errors[parent] = f"it is more than {MAX_DEPTH} levels deep"
+        return self._make_result(change)
+
+    def _make_result(self, change: CommitRange) -> ArgoDiscovery:
+        unknown = {}
+        for parent, error in sorted(self._errors.items()):
+            _namespace, name = parent.key
+            unknown[name] = f"cannot tell which Applications {name} would define: {error}"
+
+        # The children of a failed parent may have changed, so they count as affected.
+        applications = merge_renamed(self._list_applications(), self._current_apps)
         for index, application in enumerate(applications):
-            if application.parent in render_errors and not application.definition_change:
+            if application.parent in unknown and not application.definition_change:
                 note = f"cannot tell how {application.parent} would define this Application"
                 applications[index] = replace(application, definition_change=note)
-        return ArgoDiscovery(find_affected_applications(applications, change), render_errors)
+        return ArgoDiscovery(find_affected_applications(applications, change), unknown)
 
     def _list_applications(self) -> list[ApplicationSummary]:
-        """Return all Applications, with changes from rendered apps of apps and ApplicationSets."""
-        parents = [parent for _, parent in sorted(self._definitions[APPLICATION].items())]
-        return apply_definitions(self._current_apps, parents, self._commit.repository)
+        """Return all Applications, with the changes from the parents expanded so far."""
+        definitions = [self._children[parent].applications for parent in sorted(self._children)]
+        return apply_definitions(self._current_apps, definitions, self._commit.repository)
 
-    def _list_parents_to_render(self, change: CommitRange) -> list[ApplicationSummary]:
-        """Return the affected apps of apps that weren't rendered with their latest definition."""
+    @contextmanager
+    def _replace_result(self, parent: _Parent, definition: JsonObject | None) -> Iterator[None]:
+        """Discard a parent's previous result, and record an error instead of raising it.
+
+        Argo CD's errors may quote the parent's `definition`, so its secrets are masked.
+        """
+        self._errors.pop(parent, None)
+        self._children.pop(parent, None)
+        try:
+            yield
+        except ForetellError as error:
+            self._errors[parent] = mask_quoted_secrets(str(error), definition, DEFAULT_NAMES)
+
+    # Apps of apps
+
+    def _list_pending_apps(self, change: CommitRange) -> list[ApplicationSummary]:
+        """Return the affected apps of apps that weren't expanded with their latest definition."""
         candidates = (
             application
             for application in self._list_applications()
-            if self._rendered_parents.get(application.key) != application
+            if self._expanded_apps.get(application.key) != application
             and self._may_have_children(application)
         )
-        return [item.application for item in find_affected_applications(candidates, change)]
+        return [affected.application for affected in find_affected_applications(candidates, change)]
 
     def _may_have_children(self, application: ApplicationSummary) -> bool:
-        """Return whether this may be an app of apps. False if its live status rules that out."""
+        """Guess from the objects in its live status whether an Application is an app of apps."""
         key = application.key
-        if key not in self._current_apps or self._current_apps[key].path != application.path:
-            return True
-        has_status = bool(self._live_apps[key].status.resources)
-        return not has_status or any(self._list_children_in_status(key, kind) for kind in _KINDS)
+        current = self._current_apps.get(key)
+        is_new_or_moved = current is None or current.path != application.path
+        if is_new_or_moved or not self._live_apps[key].status.resources:
+            return True  # there is no status that could rule it out
+        return any(self._list_children_in_status(key, kind) for kind in _KINDS)
+
+    async def _expand_app(self, application: ApplicationSummary) -> None:
+        key = application.key
+        parent = _Parent(APPLICATION, key)
+        self._expanded_apps[key] = application
+
+        with self._replace_result(parent, application.spec.fields):
+            if not application.is_removed:
+                new = await self._render_children(application, commits=(self._commit,))
+            elif has_cascade_finalizer(application.finalizers):
+                new = {kind: {} for kind in _KINDS}
+            else:
+                return  # without the finalizer, the children outlive their parent
+
+            # If no child remains, the old names are enough. They are also the fallback for a
+            # parent that is broken without the commit.
+            old = {kind: self._list_children_in_status(key, kind) for kind in _KINDS}
+            if key in self._current_apps and any(new.values()):
+                with suppress(InvalidRequest):
+                    old = await self._render_children(self._current_apps[key], commits=())
+
+            name = application.name
+            self._children[parent] = _Children(
+                applications=ChildDefinitions(name, old[APPLICATION], new[APPLICATION]),
+                application_sets=ChildDefinitions(name, old[APPLICATION_SET], new[APPLICATION_SET]),
+            )
+
+    async def _render_children(
+        self, parent: ApplicationSummary, *, commits: tuple[ProposedCommit, ...]
+    ) -> dict[str, Documents]:
+        """Return the children of an app of apps, by kind, after merging `commits`."""
+        live_app = self._live_apps.get(parent.key)
+        async with self._render_semaphore:
+            manifests = await render_parent(self._client, parent, live_app, commits)
+        namespace = parent.spec.destination.namespace
+        return {
+            kind: index_documents(parse_argo_objects(manifests, kind), namespace) for kind in _KINDS
+        }
 
     def _list_children_in_status(self, parent: NamespacedName, kind: str) -> Documents:
         """Return the children in the status of an app of apps, each with an empty document."""
@@ -168,106 +263,80 @@ class _ApplicationFinder:
             if (resource.group, resource.kind) == (GROUP, kind)
         }
 
-    async def _record_children(self, parent: ApplicationSummary) -> None:
-        """Record the children that an app of apps defines before and after the commit."""
-        key = parent.key
-        self._rendered_parents[key] = parent
-        with self._record_errors(APPLICATION, key, parent.spec.fields):
-            if parent.is_removed and not has_cascade_finalizer(parent.finalizers):
-                return  # deleting the parent doesn't delete its children
-            after = {} if parent.is_removed else await self._render_children(parent, self._commit)
-            before = {kind: self._list_children_in_status(key, kind) for kind in _KINDS}
-            if key in self._current_apps and any(after.values()):
-                # If the current parent fails to render, keep the children from its status.
-                with suppress(InvalidRequest):
-                    before = await self._render_children(self._current_apps[key])
-            for kind in _KINDS:
-                definitions = ChildDefinitions(parent.name, before[kind], after.get(kind, {}))
-                self._definitions[kind][APPLICATION, key] = definitions
-
-    async def _render_children(
-        self, parent: ApplicationSummary, *commits: ProposedCommit
-    ) -> dict[str, Documents]:
-        """Return the Applications and ApplicationSets of `parent` after merging `commits`."""
-        live_app = self._live_apps.get(parent.key)
-        async with self._render_semaphore:
-            manifests = await render_parent(self._client, parent, live_app, commits)
-        namespace = parent.spec.destination.namespace
-        return {
-            kind: index_documents(parse_argo_objects(manifests, kind), namespace) for kind in _KINDS
-        }
+    # ApplicationSets
 
     async def _read_application_sets(self) -> Documents:
-        """Return the ApplicationSets that the token may read. Argo CD silently omits the others.
-
-        The owner references of live Applications reveal omitted ApplicationSets. If the token lacks
-        the permission, record an error for each of them. Raises Forbidden if it lacks the
-        permission and neither the list nor the owner references show any ApplicationSet.
-        """
+        """Return the live ApplicationSets, and record an error for each one that RBAC hides."""
+        # Argo CD silently omits the ApplicationSets that the token may not read. An empty list is
+        # a sign of that, and so is an owner reference to an ApplicationSet that isn't listed.
         readable = index_documents(await self._client.list_application_sets())
-        unreadable = {owner for owner, _ in self._list_generated_applications()} - readable.keys()
-        if (unreadable or not readable) and not await self._client.can_read_application_sets():
-            if not unreadable:
-                raise Forbidden(_MISSING_PERMISSION)
-            self._errors |= {(APPLICATION_SET, key): _MISSING_PERMISSION for key in unreadable}
+        missing = self._generated_apps.keys() - readable.keys()
+        looks_complete = bool(readable) and not missing
+        if looks_complete or await self._client.can_read_application_sets():
+            return readable
+
+        if not missing:
+            raise Forbidden(_MISSING_PERMISSION)
+        for key in missing:
+            self._errors[_Parent(APPLICATION_SET, key)] = _MISSING_PERMISSION
         return readable
 
-    def _list_generated_applications(self) -> Iterator[tuple[NamespacedName, NamespacedName]]:
-        """Yield (ApplicationSet, Application) for each generated Application on the server."""
-        for key, live_app in self._live_apps.items():
-            for owner in live_app.metadata.owner_references:
-                if owner.kind == APPLICATION_SET:
-                    yield (live_app.metadata.namespace, owner.name), key
+    def _find_pending_sets(
+        self, live_sets: Documents
+    ) -> Iterator[tuple[NamespacedName, _SetChange]]:
+        """Yield the changed ApplicationSets that weren't expanded with their latest definition."""
+        old_sets: dict[NamespacedName, JsonObject] = {}
+        new_sets: dict[NamespacedName, JsonObject] = {}
+        for children in self._children.values():
+            old_sets.update(children.application_sets.before)
+            new_sets.update(children.application_sets.after)
+        # An ApplicationSet that no expanded parent defines keeps its live manifest.
+        for key in live_sets.keys() - old_sets.keys():
+            old_sets[key] = live_sets[key]
+            new_sets.setdefault(key, live_sets[key])
 
-    async def _preview_changed_application_sets(self, existing: Documents) -> None:
-        """Generate the Applications of each ApplicationSet that changed since the last call."""
-        parents, commit = self._definitions[APPLICATION_SET].values(), self._commit
-        before = {key: item for parent in parents for key, item in parent.before.items()}
-        after = {key: item for parent in parents for key, item in parent.after.items()}
-        without_parent = {key: item for key, item in existing.items() if key not in before}
-        before, after = without_parent | before, without_parent | after
-        async with asyncio.TaskGroup() as group:
-            for key in {*before, *after, *self._previewed_sets}:
-                current, proposed = before.get(key), after.get(key)
-                if proposed:
-                    proposed = pin_git_generators(
-                        proposed, commit.repository, commit.commit, commit.branch
-                    )
-                # The first time, compare with `(current, current)`, so that an ApplicationSet is
-                # skipped if the commit doesn't change it.
-                last_previewed = self._previewed_sets.get(key, (current, current))
-                if (current, proposed) != last_previewed:
-                    group.create_task(self._preview_application_set(key, current, proposed))
+        commit = self._commit
+        for key in {*old_sets, *new_sets, *self._expanded_sets}:
+            old = old_sets.get(key)
+            new = new_sets.get(key)
+            if new:
+                # A git generator that reads the commit's branch now counts as changed, since the
+                # commit may add a directory that it matches.
+                new = pin_git_generators(new, commit.repository, commit.commit, commit.branch)
 
-    async def _preview_application_set(
-        self, key: NamespacedName, current: JsonObject | None, proposed: JsonObject | None
-    ) -> None:
-        """Record the Applications that an ApplicationSet generates before and after the commit."""
-        self._previewed_sets[key] = current, proposed
-        with self._record_errors(APPLICATION_SET, key, proposed):
-            after = await generate_applications(self._client, proposed) if proposed else {}
-            before: Documents = {
-                child: {} for owner, child in self._list_generated_applications() if owner == key
-            }
-            if current and after:
-                with suppress(InvalidRequest):  # `current` may be broken, and fixed by the commit
-                    before = await generate_applications(self._client, current)
-            _, name = key
-            self._definitions[APPLICATION][APPLICATION_SET, key] = ChildDefinitions(
-                name, before, after
+            set_change = _SetChange(old, new)
+            last_expanded = self._expanded_sets.get(key)
+            if last_expanded is None and old == new:
+                continue
+            if set_change != last_expanded:
+                yield key, set_change
+
+    async def _expand_set(self, key: NamespacedName, change: _SetChange) -> None:
+        parent = _Parent(APPLICATION_SET, key)
+        self._expanded_sets[key] = change
+
+        with self._replace_result(parent, change.new):
+            new = await generate_applications(self._client, change.new) if change.new else {}
+            old: Documents = {child: {} for child in self._generated_apps.get(key, ())}
+            if change.old and new:
+                with suppress(InvalidRequest):  # the commit may repair a broken ApplicationSet
+                    old = await generate_applications(self._client, change.old)
+
+            _namespace, name = key
+            self._children[parent] = _Children(
+                applications=ChildDefinitions(name, old, new),
+                application_sets=ChildDefinitions(name),
             )
 
-    @contextmanager
-    def _record_errors(self, kind: str, key: NamespacedName, document: object) -> Iterator[None]:
-        """Record an error in the `with` block for the parent `key`, instead of raising it.
 
-        First clears the children and the error from an earlier render of this app of apps or
-        ApplicationSet. Secrets in `document` are masked in the error's message.
-        """
-        self._errors.pop((kind, key), None)
-        for definitions in self._definitions.values():
-            definitions.pop((kind, key), None)
-        try:
-            yield
-        except ForetellError as error:
-            self._errors[kind, key] = mask_quoted_secrets(str(error), document, DEFAULT_NAMES)
+def _group_by_application_set(
+    live_apps: Sequence[Application],
+) -> dict[NamespacedName, list[NamespacedName]]:
+    """Return the Applications of each ApplicationSet, according to their owner references."""
+    children: dict[NamespacedName, list[NamespacedName]] = {}
+    for app in live_apps:
+        namespace = app.metadata.namespace
+        for reference in app.metadata.owner_references:
+            if reference.kind == APPLICATION_SET:
+                children.setdefault((namespace, reference.name), []).append((namespace, app.name))
+    return children

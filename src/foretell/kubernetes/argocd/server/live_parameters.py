@@ -17,6 +17,7 @@ from foretell.text.yaml import load_documents
 _VALUE_KEYS: Final = ("value", "string", "array", "map")
 """The keys that hold a parameter's value. Only a plug-in's parameters use the last three."""
 _TRIVIAL_VALUE: Final = re.compile(r"(?i)true|false|\d{0,3}")
+"""Booleans, small numbers and the empty string, which are never treated as secrets."""
 
 
 def find_live_only_values(
@@ -24,7 +25,8 @@ def find_live_only_values(
 ) -> frozenset[str]:
     """Return the values of the live parameters that the desired Application doesn't set.
 
-    A value that could be a credential counts even if it's set there, perhaps to `changeme`.
+    A live value that looks like a credential is returned even if the desired Application sets that
+    parameter, because git may hold only a dummy such as `changeme`.
 
     Args:
         live: The tool options of the live sources, such as the content of `helm`.
@@ -48,6 +50,7 @@ def _list_parameters(tool_options: Sequence[JsonMap]) -> Iterator[tuple[str, str
         yield from _flatten(options.get("valuesObject"))
         yield from _flatten(_parse_values(options.get("values") or ""))
 
+        # Named entries occur in `helm.parameters`, `plugin.env` and `jsonnet.extVars`, for example.
         for entry in find_maps(options, skipped_keys=("valuesObject",)):
             if "name" in entry:
                 values = [entry.get(key) for key in _VALUE_KEYS]
@@ -55,6 +58,7 @@ def _list_parameters(tool_options: Sequence[JsonMap]) -> Iterator[tuple[str, str
 
 
 def _parse_values(text: str) -> Any:
+    """Parse `helm.values`. Invalid YAML counts as one value, so that it can be masked whole."""
     try:
         return [document.value for document in load_documents(text, source="helm.values")]
     except InvalidRequest:
@@ -62,7 +66,11 @@ def _parse_values(text: str) -> Any:
 
 
 def _flatten(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
-    """Yield each scalar with its dotted name, as in `helm --set`."""
+    """Yield each scalar with its dotted name. The items of a list share the list's name.
+
+    >>> list(_flatten({"db": {"port": 5432}, "env": [{"name": "MODE", "value": "fast"}]}))
+    [('db.port', '5432'), ('env.MODE', 'fast')]
+    """
     if isinstance(value, dict) and value.keys() == {"name", "value"}:  # an item of `env`
         yield from _flatten(value["value"], f"{name}.{value['name']}")
     elif isinstance(value, dict):

@@ -1,4 +1,9 @@
-"""Get the children of an app of apps or an ApplicationSet from Argo CD."""
+"""Fetch the Applications that a *parent*, an ApplicationSet or an app of apps, would define.
+
+An ApplicationSet is previewed with Argo CD's `generate` endpoint. Its name and project are adjusted
+to pass the checks of `Generate` in server/applicationset/applicationset.go (Argo CD 3.5.13).
+An app of apps is rendered like any Application: directly, or through a temporary copy.
+"""
 
 import copy
 from collections.abc import Sequence
@@ -16,7 +21,7 @@ from foretell.kubernetes.argocd.server.errors import explain_forbidden
 from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.query import can_render_revision
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
-from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
+from foretell.kubernetes.argocd.server.template import DesiredApplication, JsonMap, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (
     TEMPORARY_NAME_GLOB,
     RenderPurpose,
@@ -34,43 +39,56 @@ PREVIEW_NAME = "FORETELL_PREVIEW"
 name as invalid. So an account that may create only an ApplicationSet of this name can preview
 ApplicationSets, but can't really create any."""
 _PROJECT_ANNOTATION = "ctrlplane.dev/plan-project"
+_STAND_IN_PROJECT = "default"
 
 
 async def generate_applications(client: ArgoCD, application_set: JsonObject) -> Documents:
     """Return the Applications that an ApplicationSet would generate. Nothing is created."""
-    metadata, spec = application_set["metadata"], copy.deepcopy(application_set.get("spec") or {})
+    metadata = application_set["metadata"]
+    spec = copy.deepcopy(application_set.get("spec") or {})
     # A plugin generator needs the ApplicationSet's real name, because its result may depend on it.
     name = metadata["name"] if _has_plugin_generator(spec.get("generators")) else PREVIEW_NAME
     _move_project_to_annotation(spec.get("template"))
+
     with explain_forbidden(f"create applicationsets */{name}"):
         applications: list[Any] = await client.generate_applications(
             {**application_set, "metadata": {**metadata, "name": name}, "spec": spec}
         )
-    # Move the generated project from the annotation back to `spec.project`.
+
     for application in applications:
-        project = (application["metadata"].get("annotations") or {}).pop(_PROJECT_ANNOTATION, None)
-        if project and application["spec"]["project"] == "default":
-            application["spec"]["project"] = project
+        _restore_project(application)
     return index_documents(applications, metadata["namespace"])
 
 
-def _has_plugin_generator(generators: Any) -> bool:
+def _has_plugin_generator(generators: object) -> bool:
+    """Search at any depth, because `matrix` and `merge` generators contain other generators."""
     if isinstance(generators, dict):
         return "plugin" in generators or _has_plugin_generator(list(generators.values()))
     return isinstance(generators, list) and any(map(_has_plugin_generator, generators))
 
 
 def _move_project_to_annotation(template: Any) -> None:
-    """Move a templated `spec.project`, which Argo CD's API rejects, into an annotation."""
+    """Move a templated `spec.project` into an annotation, in place.
+
+    The API rejects `project: "{{team}}"`, but expands the same expression in an annotation.
+    """
     match template:
         case {"metadata": dict(metadata), "spec": {"project": str(project)}} if "{{" in project:
             metadata["annotations"] = {
                 **(metadata.get("annotations") or {}),
                 _PROJECT_ANNOTATION: project,
             }
-            template["spec"]["project"] = "default"
+            template["spec"]["project"] = _STAND_IN_PROJECT
         case _:
             pass
+
+
+def _restore_project(application: JsonMap) -> None:
+    """Move the expanded project back, unless the ApplicationSet has overridden the stand-in."""
+    annotations = application["metadata"].get("annotations") or {}
+    project = annotations.pop(_PROJECT_ANNOTATION, None)
+    if project and application["spec"]["project"] == _STAND_IN_PROJECT:
+        application["spec"]["project"] = project
 
 
 async def render_parent(
@@ -81,17 +99,20 @@ async def render_parent(
 ) -> Sequence[str]:
     """Return the manifests of an app of apps after a merge of `commits`, each as JSON text.
 
-    Uses a temporary Application if `live_app` can't render them.
+    Without `commits`, it's rendered at its own `targetRevision`. `live_app` is the same Application
+    on the server, or None if it doesn't exist there yet.
     """
     desired = replace(read_template(build_manifest(parent)), commits=commits)
     if desired.needs_hydration:
         raise InvalidRequest("it has a sourceHydrator")
-    is_unchanged = live_app is not None and live_app.spec == parent.spec
-    if not is_unchanged or (commits and not can_render_revision(desired.spec)):
+
+    has_new_spec = live_app is None or live_app.spec != parent.spec
+    if has_new_spec or (commits and not can_render_revision(desired.spec)):
         with explain_forbidden(
             f"create and delete applications {parent.spec.project}/{TEMPORARY_NAME_GLOB}"
         ):
             return await _render_temporary(client, desired, live_app)
+
     revision = join_target_revisions(desired.sources) if commits else ""
     response = await client.render_application(
         parent.name, project=parent.spec.project, namespace=parent.namespace, revision=revision
@@ -104,8 +125,10 @@ async def _render_temporary(
 ) -> Sequence[str]:
     """Create a temporary copy of the Application, return its manifests, and delete it."""
     invocation_id = InvocationId(new_id())
-    project, namespace = desired.spec.project, desired.namespace
+    project = desired.spec.project
+    namespace = desired.namespace
     name = make_temporary_name(desired.name, invocation_id, RenderPurpose.PROPOSED)
+
     types = [
         infer_source_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)
@@ -122,10 +145,10 @@ async def _render_temporary(
         invocation_id=invocation_id,
         created_at=SystemClock().now(),
     )
+
     try:
         await client.create_application(temporary.document)
         response = await client.render_application(name, project=project, namespace=namespace)
     finally:
         await delete_temporary_app(client, name, project, namespace)
-    manifests, _ = restore_tracking(response.manifests, name, desired.name, namespace)
-    return manifests
+    return restore_tracking(response.manifests, name, desired.name, namespace).manifests
