@@ -86,7 +86,7 @@ class Sync(ArgoCdModel):
 
 
 class ManagedResource(ArgoCdModel):
-    """`v1alpha1ResourceStatus`: an object of the Application, as of Argo CD's last refresh."""
+    """A deployed object, as of the last refresh (`applicationv1alpha1ResourceStatus`)."""
 
     group: str = ""
     version: str = ""

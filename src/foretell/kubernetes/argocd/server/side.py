@@ -1,7 +1,7 @@
 """Resolve the agent's config into the Application for one side of a plan.
 
 A *side* is either the current or the proposed state: a version, and the variables that go with it.
-The config's template refers to these, as in `targetRevision: "{{ release.version.tag }}"`.
+The config's template refers to these, as in `targetRevision: "{{ version.tag }}"`.
 
 On a Foretell server, versions come from API clients, who are less trusted than the config's author.
 So a version may neither inject YAML into the template, nor choose fields such as `repoURL`. Local
