@@ -682,6 +682,20 @@ async def test_an_error_has_no_password_of_the_application(harness: ArgoCdHarnes
         await harness.plan(template)
 
 
+@pytest.mark.parametrize("value", ["pepper", "correct-horse-battery"])
+async def test_an_error_has_no_value_that_only_the_live_application_has(
+    harness: ArgoCdHarness, value: str
+) -> None:
+    helm = {"parameters": [{"name": "salt", "value": value}]}
+    template = await deploy(harness, chart(), source={"helm": helm})
+    del template["spec"]["source"]["helm"]
+    message = f"`helm template . --set salt={value}` failed"
+    harness.argocd.faults.refuse("/web/manifests", code=2, message=message, times=None)
+
+    with pytest.raises(AgentRejected, match=r"--set salt=\*\*\*` failed"):
+        await harness.plan(template)
+
+
 async def test_the_planned_revision_does_not_count_as_a_change(harness: ArgoCdHarness) -> None:
     template = await deploy(harness, chart())
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.server.template import JsonMap
+from foretell.secrets.masking import Secrets
 from foretell.secrets.tracing import may_be_credential
 from foretell.text.nested import find_maps
 from foretell.text.yaml import load_documents
@@ -42,6 +43,15 @@ def find_live_only_values(
         if name not in desired_names or may_be_credential(value):
             values.add(value)
     return frozenset(values)
+
+
+def mask_live_only_values(
+    message: str, live: Sequence[JsonMap], desired: Sequence[JsonMap], public_text: str
+) -> str:
+    """Mask the results of `find_live_only_values` in an error, even short ones and plain words."""
+    values = find_live_only_values(live, desired, public_text)
+    whole_words = [rf"(?<!\w){re.escape(value)}(?!\w)" for value in values]
+    return Secrets(values=values, patterns=whole_words).mask_text(message)
 
 
 def _list_parameters(tool_options: Sequence[JsonMap]) -> Iterator[tuple[str, str]]:

@@ -26,7 +26,10 @@ from foretell.kubernetes.argocd.server.application_diff import (
     discount_planned_revision,
 )
 from foretell.kubernetes.argocd.server.errors import translate_errors
-from foretell.kubernetes.argocd.server.live_parameters import find_live_only_values
+from foretell.kubernetes.argocd.server.live_parameters import (
+    find_live_only_values,
+    mask_live_only_values,
+)
 from foretell.kubernetes.argocd.server.notes import (
     describe_side_effects,
     list_current_notes,
@@ -213,6 +216,14 @@ class ApplicationPlanner:
                 prefix_with_source(error.message, sources),
                 _list_parameters(target),
                 secret_names,
+            )
+            # Argo CD quotes the failed command, as in `helm template . --set salt=pepper`.
+            message = await self._tools.isolation.run(
+                mask_live_only_values,
+                message,
+                list_tool_options(target.live_sources),
+                list_tool_options(target.desired.sources),
+                json.dumps(target.desired.document),
             )
             raise InvalidRequest(message) from None
 
