@@ -25,7 +25,7 @@ from foretell.inventory.load.schema import (
     DiscoveryModel,
 )
 from foretell.inventory.template import render_in_process
-from foretell.kubernetes.helm.render import merge_values
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.paths import join

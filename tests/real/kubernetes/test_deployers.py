@@ -9,9 +9,11 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.kubernetes.helm.chart import Chart, read_chart
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import inspect_helm
-from foretell.kubernetes.helm.render import HelmInputs, HelmRenderer
+from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.testing.agents import agent_tools

@@ -219,7 +219,7 @@ def test_a_source_is_compared_once_for_all_aliases(
     entries = "".join(entry % (number, number) for number in range(5))
     write_files(tmp_path, {"web/Chart.yaml": f"name: web\ndependencies:\n{entries}"})
     list_files = Mock(wraps=list_chart_files)
-    monkeypatch.setattr("foretell.kubernetes.helm.chart.list_chart_files", list_files)
+    monkeypatch.setattr("foretell.kubernetes.helm.outdated_copies.list_chart_files", list_files)
     assert open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
     assert list_files.call_count == 1
 

@@ -16,7 +16,7 @@ from foretell.kubernetes.argocd.parameters import (
     matches_selector,
 )
 from foretell.kubernetes.argocd.steps import map_together
-from foretell.kubernetes.helm.render import merge_values
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import ArgoCluster
 from foretell.reasons import Reason

@@ -22,7 +22,7 @@ from foretell.kubernetes.argocd.steps import (
     StepRequest,
     try_step,
 )
-from foretell.kubernetes.helm.render import HelmInputs
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem

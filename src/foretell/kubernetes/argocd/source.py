@@ -19,7 +19,7 @@ from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_SUGGESTION
-from foretell.kubernetes.helm.chart import read_chart_files
+from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields

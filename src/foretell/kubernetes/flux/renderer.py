@@ -5,7 +5,7 @@ from dataclasses import replace
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import AgentRejected
 from foretell.kubernetes.flux import resource_sets
-from foretell.kubernetes.helm.render import HelmInputs
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector

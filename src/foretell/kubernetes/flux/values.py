@@ -8,8 +8,7 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.data import ENCRYPTED, ObjectData, read_data
 from foretell.kubernetes.flux.references import ReferenceResolver
-from foretell.kubernetes.helm.chart import check_value_count
-from foretell.kubernetes.helm.render import merge_values
+from foretell.kubernetes.helm.values import check_value_count, merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values

@@ -21,13 +21,13 @@ from foretell.kubernetes.gitops.readers import SPEC_READERS
 from foretell.kubernetes.gitops.render import add_output, render_source
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.live_release import LiveRelease, read_live_release
 from foretell.kubernetes.helm.live_secrets import (
     has_same_secrets,
     mask_live_secrets,
     restore_placeholders,
     swap_placeholders,
 )
-from foretell.kubernetes.helm.render import LiveRelease, read_live_release
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder

@@ -1,7 +1,13 @@
-"""Fetch, check and render Helm charts, and the agent `helm`: see docs/guides/helm.md.
+"""Fetch, inspect and render Helm charts, whichever tool installs them: see docs/guides/helm.md.
 
-This package knows charts, whichever tool installs them. Start reading at `render.py`. It gets the
-chart with `chart.py` and `pull/`, and runs helm with `client.py`. Most other modules answer one
-question about a chart, such as which values it reads. The agent's class is in
-`gitops/helm_agent.py`.
+Start reading at `chart.py`, then follow a chart through these steps:
+
+1. `pull/` downloads it, or `ChartLoader` in `chart.py` opens it from a repository and adds its
+   missing dependencies (`dependencies.py`).
+2. `chart_info.py` inspects its files without running helm.
+3. `render_inputs.py` combines it with the values and settings of a release.
+4. `HelmRenderer` in `render.py` runs `helm template`, through `client.py`.
+
+`live_release.py` reads an installed release from a cluster instead. Most other modules analyze one
+aspect of a chart, such as which values it reads. The `helm` agent is in `gitops/helm_agent.py`.
 """

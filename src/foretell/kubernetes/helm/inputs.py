@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.chart import METADATA_FILES, read_dependencies
 from foretell.kubernetes.helm.fingerprint import find_unused_data_files
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check
+from foretell.kubernetes.helm.metadata import METADATA_FILES, read_dependencies
 from foretell.kubernetes.inputs import InputFinder, Inputs, read_input
 from foretell.system.reads import Reads
 

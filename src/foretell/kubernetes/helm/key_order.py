@@ -14,8 +14,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from foretell.kubernetes.helm.actions import extend_calls
-from foretell.kubernetes.helm.chart import is_template, may_repeat_random_values, read_loaded_files
+from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.schema import SCHEMA_FILE
+from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
 
 _ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
 

@@ -1,124 +1,104 @@
-"""Tell from the text of a chart's templates which values they read.
+"""Find the value paths that a chart's templates read, by searching their text.
 
-A template *names* a path such as `.Values.image.tag`, and so each path above it. If it passes a map
-on, for example to `toYaml` or `with`, it may read anything below that *open* path.
+    {{ .Values.image.tag }}           names `image` and `image.tag`
+    {{ toYaml .Values.podLabels }}    names `podLabels`, and may read any key below it
+    {{ if .Values.probes }}           names `probes`, but reads no key below it
+
+`unread_values.py` compares the result with the values that a release sets.
 """
 
 import posixpath
 import re
-from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import NamedTuple
 
-from rapidfuzz.distance import OSA
-
-from foretell.kubernetes.diff.releases import UnreadValue
-from foretell.text.nested import find_strings, format_path, get_maps
+from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory
+from foretell.text.nested import find_strings, get_maps
 
 ValuePath = tuple[str, ...]
+"""The keys that lead to a value, such as `("image", "tag")`. The empty path is all of `.Values`."""
 _REFERENCE = re.compile(rb'\.Values\b((?>\.\w++)*+)|\.Subcharts\b|"Values"')
-_CONDITION = re.compile(rb"if [$.\w ]{1,200}+-?\}\}")
-"""A condition without a function that could look into a map."""
-_CHART_DIRECTORY = re.compile(r"(?>charts/[^/]++/)*+")
-_MIN_TYPO_LENGTH = 5
+"""`.Subcharts` and `index . "Values"` capture no keys, so they count as reading all values."""
+_PLAIN_CONDITION = re.compile(rb"if [$.\w ]{1,200}+-?\}\}")
+"""An `if` without strings, pipes or parentheses, which is assumed not to look into a map."""
 
 
 @dataclass(frozen=True, slots=True)
 class ValueReads:
-    """The paths that a chart and its dependencies read, as the chart's user writes them."""
+    """The paths that a chart and its dependencies read, as the chart's user writes them.
 
-    named: frozenset[ValuePath] = frozenset()
-    open: frozenset[ValuePath] = frozenset({()})
+    Attributes:
+        named: The paths in the templates, and their parents.
+        open: The paths below which any key may be read: all that occur outside of a plain `if`.
+    """
+
+    named: frozenset[ValuePath]
+    open: frozenset[ValuePath]
 
 
-class ReadsCollector:
-    """Collects the references in a chart's files, by the directory of their chart or dependency."""
+class _Read(NamedTuple):
+    path: ValuePath
+    is_open: bool
 
-    def __init__(self) -> None:
-        self._paths = defaultdict[str, dict[ValuePath, bool]](dict)
 
-    def add(self, name: str, content: bytes) -> None:
-        """Search a file. Any file counts, because `tpl` also renders values and other files."""
+def find_value_reads(files: Iterable[tuple[str, bytes]], definitions: Definitions) -> ValueReads:
+    """Search a chart's files. Not only templates count, because `tpl` can render other files."""
+    by_directory = defaultdict[str, set[_Read]](set)
+    for name, content in files:
         if b"Values" in content and not name.endswith(".md"):
-            paths = self._paths[_CHART_DIRECTORY.findall(name)[0]]
-            paths |= {path: paths.get(path, False) for path in _list_references(content)}
-            paths |= dict.fromkeys(_list_references(_CONDITION.sub(b"", content)), True)
+            open_paths = list_value_references(_PLAIN_CONDITION.sub(b"", content))
+            paths = list_value_references(content) | open_paths
+            by_directory[find_chart_directory(name)].update(
+                _Read(path, is_open=path in open_paths) for path in paths
+            )
 
-    def finish(self, definitions: Mapping[str, Mapping[str, Any]]) -> ValueReads:
-        """Return the reads. `definitions` has the content of each Chart.yaml by its directory."""
-        reads = list(self._list_reads(definitions, ""))
-        named = (path[:length] for path, _ in reads for length in range(1, len(path) + 1))
-        return ValueReads(frozenset(named), frozenset(path for path, is_open in reads if is_open))
-
-    def _list_reads(
-        self, definitions: Mapping[str, Mapping[str, Any]], directory: str
-    ) -> Iterator[tuple[ValuePath, bool]]:
-        yield from self._paths[directory].items()
-        entries = get_maps(definitions[directory], "dependencies")
-        for condition in find_strings([entry.get("condition") for entry in entries]):
-            yield from ((tuple(path.strip().split(".")), False) for path in condition.split(","))
-        for child, definition in definitions.items():
-            if not child or posixpath.join(directory, "charts") != posixpath.dirname(child[:-1]):
-                continue
-            reads, name = list(self._list_reads(definitions, child)), definition.get("name")
-            if definition.get("type") == "library" or name == "common":  # it gets its user's values
-                yield from reads
-            for entry in [entry for entry in entries if entry.get("name") == name] or [{}]:
-                key = str(entry.get("alias") or name)
-                yield (key,), "import-values" in entry
-                yield from (((key, *path), is_open) for path, is_open in reads)
+    named: set[ValuePath] = set()
+    reads = list(_list_reads(by_directory, definitions, directory=""))
+    for read in reads:
+        named.update(read.path[:length] for length in range(1, len(read.path) + 1))
+    return ValueReads(
+        named=frozenset(named), open=frozenset(read.path for read in reads if read.is_open)
+    )
 
 
-def _list_references(content: bytes) -> set[ValuePath]:
+def list_value_references(content: bytes) -> set[ValuePath]:
+    """Return the paths that follow `.Values` in a text.
+
+    >>> list_value_references(b"image: web:{{ .Values.image.tag }}")
+    {('image', 'tag')}
+    """
     return {tuple(text.decode().split(".")[1:]) for text in set(_REFERENCE.findall(content))}
 
 
-class ValueMatcher:
-    """Compares a release's values with what its chart reads.
+def _list_reads(
+    by_directory: Mapping[str, set[_Read]], definitions: Definitions, directory: str
+) -> Iterator[_Read]:
+    """Yield the reads of the chart in `directory` and its dependencies, relative to that chart."""
+    yield from by_directory.get(directory, ())
 
-    `paths` are the values that it has looked at, and `unread` those that no template names.
-    """
+    # Helm itself reads the paths in `condition: redis.enabled,global.redis.enabled`.
+    entries = get_maps(definitions[directory], "dependencies")
+    for condition in find_strings([entry.get("condition") for entry in entries]):
+        for path in condition.split(","):
+            yield _Read(tuple(path.strip().split(".")), is_open=False)
 
-    def __init__(self, values: Mapping[str, Any], reads: ValueReads) -> None:
-        self.paths: list[str] = []
-        self.unread: list[UnreadValue] = []
-        self._reads, self._texts = reads, Counter(find_strings(values))
-        templates = "\n".join(text for text in self._texts if "Values" in text)
-        self._in_values = set[str]().union(*_list_references(templates.encode(errors="replace")))
-        self._by_end, self._by_parent = (defaultdict[Any, list[ValuePath]](list) for _ in range(2))
-        for path in sorted(reads.named):
-            self._by_end[path[-1]].append(path)
-            self._by_parent[path[:-1]].append(path)
-        self._visit(values, (), is_open=() in reads.open)
+    for subchart, definition in definitions.items():
+        if posixpath.dirname(subchart.removesuffix("/")) != f"{directory}charts":
+            continue
+        name = definition.get("name")
+        reads = list(_list_reads(by_directory, definitions, subchart))
 
-    def _visit(self, values: Mapping[str, Any], parent: ValuePath, *, is_open: bool) -> None:
-        for key, value in values.items():
-            path = (*parent, str(key))
-            is_special = key in ("global", "tags", "exports") or path == ("enabled",)
-            if is_special or value in (None, "", {}, []):  # Helm or a parent chart reads those
-                continue
-            self.paths.append(format_path(path))
-            if path in self._reads.named:
-                if isinstance(value, dict):
-                    self._visit(value, path, is_open=is_open or path in self._reads.open)
-            elif key not in self._in_values and not self._may_be_anchor(value):
-                meant = self._find_meant(path)
-                self.unread.append(UnreadValue(format_path(path), format_path(meant), is_open))
+        # A library's helpers run with the values of the chart that includes them. A chart named
+        # `common` counts as a library even if it doesn't declare that type.
+        if definition.get("type") == "library" or name == "common":
+            yield from reads
 
-    def _may_be_anchor(self, value: Any) -> bool:
-        """Return whether other values repeat all of its texts, as YAML's aliases do."""
-        own = Counter(find_strings(value))
-        return bool(own) and all(self._texts[text] > count for text, count in own.items())
-
-    def _find_meant(self, path: ValuePath) -> ValuePath:
-        """Return the named path that has a level more or less, or is spelled almost the same."""
-        for other in self._by_parent[path[:-1]]:
-            distance = OSA.distance(other[-1].lower(), path[-1].lower())
-            if distance <= (len(path[-1]) >= _MIN_TYPO_LENGTH):
-                return other
-        for other in self._by_end[path[-1]]:
-            short, long = sorted((path, other), key=len)
-            if any(long[:index] + long[index + 1 :] == short for index in range(len(long))):
-                return other
-        return ()
+        # With `alias: cache`, the subchart's `replicas` is `cache.replicas` here. A subchart that
+        # Chart.yaml doesn't list gets its values under its name, like one with an empty entry.
+        subchart_entries = [entry for entry in entries if entry.get("name") == name] or [{}]
+        for entry in subchart_entries:
+            key = str(entry.get("alias") or name)
+            yield _Read((key,), is_open="import-values" in entry)
+            yield from (_Read((key, *read.path), read.is_open) for read in reads)

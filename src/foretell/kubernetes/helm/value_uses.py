@@ -14,7 +14,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.releases import ValueDependency
-from foretell.kubernetes.helm.chart import Chart, read_loaded_files
+from foretell.kubernetes.helm.archives import read_loaded_files
+from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.fingerprint import ACTION, remove_comments
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.model.digest import digest

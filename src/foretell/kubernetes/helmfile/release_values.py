@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from foretell.kubernetes.helm.render import merge_values
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.helmfile.placeholders import SECRET
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.set_values import escape_value, set_values

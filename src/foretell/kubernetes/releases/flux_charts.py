@@ -7,9 +7,12 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.chart import Chart, read_chart_files, store_chart
+from foretell.kubernetes.helm.archives import read_chart_files
+from foretell.kubernetes.helm.cache import store_chart
+from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.helmignore import HELMIGNORE
-from foretell.kubernetes.helm.render import merge_values, read_values_file
+from foretell.kubernetes.helm.render_inputs import read_values_file
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields

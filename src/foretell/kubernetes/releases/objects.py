@@ -9,15 +9,16 @@ from typing import Any
 from foretell.errors import AmbiguousYaml
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.releases import split_crds_directory
-from foretell.kubernetes.helm.chart import Chart, check_value_count
+from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.render import (
+from foretell.kubernetes.helm.render_inputs import (
     HelmInputs,
     ValuesFile,
     make_helm_inputs,
     read_values_file,
 )
 from foretell.kubernetes.helm.template_files import find_template_files
+from foretell.kubernetes.helm.values import check_value_count
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects

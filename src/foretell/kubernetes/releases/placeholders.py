@@ -18,12 +18,15 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.kubernetes.diff.releases import HELM
-from foretell.kubernetes.helm.chart import Chart, read_loaded_files
+from foretell.kubernetes.helm.archives import read_loaded_files
+from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.failures import TemplateFailure
 from foretell.kubernetes.helm.fingerprint import is_data_file
-from foretell.kubernetes.helm.render import ChartError, HelmInputs, HelmOutput, merge_values
+from foretell.kubernetes.helm.render import ChartError, HelmOutput
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.releases.ci_commands import may_set_in_file, sets_value
 from foretell.kubernetes.sources.problems import (
     MissingValue,

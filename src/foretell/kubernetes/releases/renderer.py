@@ -10,12 +10,8 @@ from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
-from foretell.kubernetes.helm.render import (
-    FIRST_UPGRADE_NOTE,
-    ChartError,
-    HelmInputs,
-    HelmOutput,
-)
+from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import find_value_dependencies

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, MissingPath, NotRenderable
-from foretell.kubernetes.helm.chart import MAX_CHART_BYTES
+from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers

@@ -17,10 +17,13 @@ from typing import Any, Generic, TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, ForetellError, NotRenderable
-from foretell.kubernetes.helm.chart import Chart, read_chart, unpack_artifact
+from foretell.kubernetes.helm.cache import unpack_artifact
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
-from foretell.kubernetes.helm.render import HelmInputs, HelmOutput, HelmRenderer
+from foretell.kubernetes.helm.render import HelmOutput, HelmRenderer
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
 from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig

@@ -13,15 +13,15 @@ import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.kubernetes.helm.chart import Chart, add_dependencies, read_chart
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.render import (
-    HelmInputs,
-    HelmRenderer,
-    read_live_release,
-    read_values_file,
-)
+from foretell.kubernetes.helm.dependencies import add_dependencies
+from foretell.kubernetes.helm.live_release import read_live_release
+from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render_inputs import HelmInputs, read_values_file
+from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.checkout_provider import CheckoutProvider
@@ -103,10 +103,9 @@ def test_random_functions_are_found_in_all_files_that_a_template_can_render(
 ) -> None:
     write_chart(tmp_path, file, template)
     content = read_chart(tmp_path)
-    assert (content.uses_random_functions, content.may_repeat_random_values) == (
-        uses_random_functions,
-        may_repeat,
-    )
+    random_features = content.features & {TemplateFeature.RANDOM, TemplateFeature.LOW_ENTROPY}
+    assert bool(random_features) == uses_random_functions
+    assert (TemplateFeature.LOW_ENTROPY in random_features) == may_repeat
 
 
 async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
@@ -282,7 +281,7 @@ def test_too_many_values_are_an_error(tmp_path: Path) -> None:
 def test_local_dependencies_are_counted_before_they_are_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.kubernetes.helm.chart.MAX_CHART_BYTES", 1_000)
+    monkeypatch.setattr("foretell.kubernetes.helm.archives.MAX_CHART_BYTES", 1_000)
     for name in ("web", "first", "second"):
         write_chart(tmp_path / name, "data", "x" * 400)
     entries = [{"name": name, "repository": f"file://../{name}"} for name in ("first", "second")]

@@ -7,9 +7,10 @@ import pytest
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.helm.chart import Chart, read_chart
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.config import CONFIG
-from foretell.kubernetes.helm.render import make_helm_inputs, read_values_file
+from foretell.kubernetes.helm.render_inputs import make_helm_inputs, read_values_file
 from tests.support.kubernetes.findings import compare_application, make
 
 FILES = {

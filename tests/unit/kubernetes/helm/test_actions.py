@@ -2,7 +2,7 @@ import pytest
 
 from foretell.kubernetes.helm.actions import extend_calls
 from foretell.kubernetes.helm.apis import list_asked_apis
-from foretell.kubernetes.helm.chart import may_repeat_random_values
+from foretell.kubernetes.helm.template_features import may_repeat_random_values
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,8 @@ from foretell.errors import (
     VersionNotFound,
 )
 from foretell.kubernetes.findings.pods import is_unresolved
-from foretell.kubernetes.helm.chart import CACHE_TTL, MAX_CHART_BYTES, prune_charts
+from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
+from foretell.kubernetes.helm.cache import CACHE_TTL, prune_charts
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.pull.credentials import (
     Credentials,

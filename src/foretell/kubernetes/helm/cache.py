@@ -1,0 +1,80 @@
+"""Store charts and unpacked artifacts in the cache directory.
+
+Several processes share the cache, so each entry is written to a staging directory and then renamed
+into place. Each use updates the entry's modification time, which `prune_charts` checks.
+"""
+
+import os
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.helm.archives import ChartReader
+from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
+from foretell.system.scratch import make_staging_dir
+from foretell.system.tree import remove_read_only, safe_join
+
+CACHE_TTL = timedelta(days=7)
+
+
+def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInfo]:
+    """Return a chart in `cache` that has these files. Raises AgentRejected if it's invalid."""
+    with make_staging_dir(cache) as staging_dir:
+        copy = staging_dir / "chart"
+        _write_files(files.items(), copy)
+        return add_to_cache(copy, cache)
+
+
+def add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
+    """Move a staged chart into the cache, under its content digest, and prune the cache."""
+    info = read_chart(copy)
+    cached = cache / info.content_digest
+    if not cached.is_dir():
+        _move_into_cache(copy, cached)
+    os.utime(cached)
+    prune_charts(cache)
+    return cached, info
+
+
+def unpack_artifact(archive: Path) -> Path:
+    """Unpack a cached OCI artifact next to it, and return the directory. Like Flux, skip links."""
+    directory = archive.with_suffix(".files")
+    if not directory.is_dir():
+        with make_staging_dir(archive.parent) as staging_dir:
+            copy = staging_dir / "files"
+            members = ChartReader().read_archive(archive)
+            _write_files(((os.path.normpath(name), data) for name, data in members), copy)
+            _move_into_cache(copy, directory)
+    os.utime(directory)
+    return directory
+
+
+def prune_charts(cache: Path) -> None:
+    """Delete the cached charts that were unused for longer than `CACHE_TTL`."""
+    for path in cache.iterdir():
+        with suppress(OSError):  # another process deleted it first
+            if time.time() - path.stat().st_mtime > CACHE_TTL.total_seconds():
+                remove_read_only(path)
+
+
+def _write_files(files: Iterable[tuple[str, bytes]], directory: Path) -> None:
+    directory.mkdir(mode=0o700)
+    for name, content in files:
+        path = safe_join(directory, name)
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+        except (FileExistsError, IsADirectoryError, NotADirectoryError):
+            raise AgentRejected(f"{name} of a chart is both a file and a directory") from None
+
+
+def _move_into_cache(copy: Path, destination: Path) -> None:
+    try:
+        copy.rename(destination)
+    except OSError:
+        # It's not an error if another process has cached the same chart in the meantime.
+        if not destination.is_dir():
+            raise

@@ -1,0 +1,173 @@
+"""Inspect the files of a chart and of the dependencies in its `charts/`, without running helm."""
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.diff.releases import ValuesFingerprint
+from foretell.kubernetes.helm.apis import list_asked_apis
+from foretell.kubernetes.helm.archives import ChartReader
+from foretell.kubernetes.helm.fingerprint import (
+    ChartFingerprint,
+    fingerprint_chart,
+    fingerprint_values,
+)
+from foretell.kubernetes.helm.metadata import (
+    Dependency,
+    key_defaults_by_name,
+    parse_chart_file,
+    read_definitions,
+    read_dependencies,
+    read_dependency_defaults,
+)
+from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
+from foretell.kubernetes.helm.template_features import TemplateFeature, find_features
+from foretell.kubernetes.helm.value_reads import ValueReads, find_value_reads
+from foretell.kubernetes.helm.values import list_repeated_keys
+from foretell.kubernetes.helm.version_ranges import EXACT_VERSION
+
+
+@dataclass(frozen=True, slots=True)
+class ChartInfo:
+    """The properties of a chart that Foretell reads from its files.
+
+    Attributes:
+        content_digest: Covers all files, including those that `.helmignore` excludes.
+        values: The chart's own values.yaml.
+        repeated_keys: The paths of the duplicate keys in that file.
+        dependency_values: The values.yaml of each dependency, at any depth.
+        values_by_dependency: The values.yaml of each direct dependency, by name and by alias.
+        defaults: The fingerprint of `values`, `dependency_values` and each `appVersion`.
+        vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
+        asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
+            check for any API.
+        has_external_schema: A `values.schema.json` may refer to a URL or a file, which helm would
+            open.
+        has_source_comment_in_crds: A file in `crds/` contains `# Source: `, which looks like the
+            comment that helm prints before each file.
+    """
+
+    name: str
+    version: str
+    content_digest: str
+    fingerprint: ChartFingerprint
+
+    values: dict[str, Any]
+    repeated_keys: tuple[str, ...]
+    dependency_values: tuple[dict[str, Any], ...]
+    values_by_dependency: Mapping[str, dict[str, Any]]
+    defaults: ValuesFingerprint
+
+    dependencies: tuple[Dependency, ...]
+    vendored_names: frozenset[str]
+
+    features: frozenset[TemplateFeature]
+    value_reads: ValueReads
+    asked_apis: frozenset[str] | None
+    has_external_schema: bool
+    has_source_comment_in_crds: bool
+
+    @property
+    def uses_lookup(self) -> bool:
+        """Whether a template reads objects from the cluster."""
+        return TemplateFeature.LOOKUP in self.features
+
+    @property
+    def uses_capabilities(self) -> bool:
+        """Whether a template may check for an API that isn't built into Kubernetes."""
+        return TemplateFeature.CAPABILITIES in self.features
+
+    @property
+    def missing_dependencies(self) -> tuple[Dependency, ...]:
+        """Return the dependencies that are not in `charts/`."""
+        return tuple(entry for entry in self.dependencies if not self._is_vendored(entry))
+
+    def _is_vendored(self, dependency: Dependency) -> bool:
+        """Return whether `charts/` has the dependency.
+
+        Normally the name is enough. But if the chart needs both redis 1.0.0 and redis 2.0.0, the
+        version must match too, because Helm would silently skip the version that is missing.
+        """
+        name = dependency.name
+        version = dependency.version
+        versions = {other.version for other in self.dependencies if other.name == name}
+        if len(versions) > 1 and EXACT_VERSION.fullmatch(version):
+            return f"{name}-{version.removeprefix('v')}" in self.vendored_names
+        return name in self.vendored_names
+
+
+def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
+    """Read a directory or a packed chart. Raises AgentRejected if it's invalid or too large.
+
+    Charts that are read with the same `reader` share its size limits.
+    """
+    reader = reader or ChartReader()
+    content_hash = hashlib.sha256()
+    unpacked: list[tuple[str, bytes]] = []  # not a dict, because an archive can repeat a name
+    vendored_names: set[str] = set()
+    for name, data in reader.read_files(path):
+        content_hash.update(f"{len(name)}:{name}:{len(data)}:".encode())
+        content_hash.update(data)
+        unpacked.extend(reader.unpack_nested(name, data))
+        if name.startswith("charts/"):
+            vendored_names.update(_list_vendored_names(name, data))
+
+    files = dict(unpacked)
+    if "Chart.yaml" not in files:
+        raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
+    definition = parse_chart_file(files, "Chart.yaml")
+    values = parse_chart_file(files, "values.yaml")
+    dependency_defaults = read_dependency_defaults(files)
+    definitions = read_definitions(files)
+
+    features: set[TemplateFeature] = set()
+    for name, content in unpacked:
+        features |= find_features(name, content, candidates=set(TemplateFeature) - features)
+
+    app_versions = [{"appVersion": chart.get("appVersion")} for chart in definitions.values()]
+    possible_templates = (content for name, content in files.items() if not name.endswith(".md"))
+    schemas = (content for name, content in files.items() if name.endswith(SCHEMA_FILE))
+    # helm prints the name of a CRD file too, so a name can also imitate its comment.
+    crds = (os.fsencode(name) + content for name, content in unpacked if "crds/" in name)
+    return ChartInfo(
+        name=str(definition.get("name") or ""),
+        version=str(definition.get("version") or ""),
+        content_digest=content_hash.hexdigest(),
+        fingerprint=fingerprint_chart(files, definitions),
+        values=values,
+        repeated_keys=list_repeated_keys(files.get("values.yaml", b"")),
+        dependency_values=tuple(dependency_defaults.values()),
+        values_by_dependency=key_defaults_by_name(dependency_defaults, files),
+        defaults=fingerprint_values([values, *dependency_defaults.values(), *app_versions]),
+        dependencies=read_dependencies(files),
+        vendored_names=frozenset(vendored_names),
+        features=frozenset(features),
+        value_reads=find_value_reads(unpacked, definitions),
+        asked_apis=list_asked_apis(possible_templates),
+        has_external_schema=any(map(has_external_reference, schemas)),
+        has_source_comment_in_crds=any(b"# Source: " in crd for crd in crds),
+    )
+
+
+def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
+    """Yield `NAME` and `NAME-VERSION` of the dependency that a file in `charts/` belongs to.
+
+    The file name of a packed chart can be ambiguous, so yield each possible `NAME`: for
+    `db-2-1.0.0.tgz`, both `db` and `db-2`. If it has no version number, as in `redis-latest.tgz`,
+    yield the text before each dash.
+    """
+    file_or_directory = path.split("/")[1]
+    yield file_or_directory
+    if file_or_directory.endswith(".tgz"):
+        stem = file_or_directory.removesuffix(".tgz")
+        yield stem
+        dashes = list(re.finditer(r"-v?\d", stem)) or re.finditer("-", stem)
+        yield from (stem[: dash.start()] for dash in dashes)
+    elif path == f"charts/{file_or_directory}/Chart.yaml":
+        chart = parse_chart_file({path: data}, path)
+        yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")

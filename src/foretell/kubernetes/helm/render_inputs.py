@@ -1,0 +1,217 @@
+"""Combine a chart with the values and settings of one release, as the input of `helm template`."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any
+
+from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.diff.releases import ChartVersion
+from foretell.kubernetes.helm.apis import list_built_in_apis
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
+from foretell.kubernetes.helm.config import HelmConfig
+from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint_values
+from foretell.kubernetes.helm.template_features import TemplateFeature
+from foretell.kubernetes.helm.unread_values import check_values
+from foretell.kubernetes.helm.values import (
+    MAX_VALUES_BYTES,
+    check_value_count,
+    list_repeated_keys,
+    merge_values,
+    parse_single_map,
+)
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
+from foretell.model.config_merge import merge_config
+from foretell.model.digest import digest
+from foretell.reasons import Reason
+from foretell.system.tree import safe_join
+from foretell.text.nested import FieldPath, find_strings, format_path
+
+_INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
+
+
+@dataclass(frozen=True, slots=True)
+class HelmInputs:
+    """Everything that a render depends on. A field that affects the output belongs in `digest`.
+
+    Attributes:
+        api_versions: The cluster's APIs, as the user has configured them.
+        known_apis: The APIs that Foretell has found itself. The cluster may have more.
+        values: The merged values files and inline values, without the chart's defaults.
+        finds_random_values: Whether to render again if the output may vary between renders.
+        repeated_keys: (values file, path) for each duplicate key.
+    """
+
+    chart: Chart
+    release_name: str
+    namespace: str
+    kube_version: str | None
+    api_versions: tuple[str, ...]
+    values: dict[str, Any] = field(repr=False)
+    timeout: timedelta = RENDER_TIMEOUT
+    skips_schema_validation: bool = False
+    is_upgrade: bool = False
+    finds_random_values: bool = True
+    known_apis: tuple[str, ...] = ()
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def computed_values(self) -> dict[str, Any]:
+        """Merge the given values over the chart's defaults. Null removes a default."""
+        return merge_config(self.chart.info.values, self.values)
+
+    @property
+    def values_to_mask(self) -> list[dict[str, Any]]:
+        """Return the computed values, then the defaults of dependencies. All may have secrets."""
+        return [self.computed_values, *self.chart.info.dependency_values]
+
+    def describe_chart(self) -> ChartVersion:
+        """Summarize the chart and its values, for the checks that compare two revisions."""
+        info = self.chart.info
+        has_default = dict(_match_defaults(self.values, info.values, ()))
+        for name, defaults in info.values_by_dependency.items():
+            has_default.update(_match_defaults(self.computed_values.get(name), defaults, (name,)))
+
+        # The templates read these from the cluster, and the configuration doesn't supply them.
+        cluster_reads = {
+            "lookup": info.uses_lookup,
+            "APIs": info.uses_capabilities and not self.api_versions,
+            "version": TemplateFeature.KUBE_VERSION in info.features and not self.kube_version,
+        }
+
+        # Users often set values directly in the values.yaml of a chart in git, so check it too.
+        user_values = self.values
+        repeated_keys = self.repeated_keys
+        if self.chart.root is not None and self.chart.path.suffix != ".tgz":
+            user_values = self.computed_values
+            file = f"values.yaml of the chart {info.name}"
+            repeated_keys = tuple((file, key) for key in info.repeated_keys) + repeated_keys
+        checked = check_values(user_values, info.value_reads)
+
+        return ChartVersion(
+            name=info.name,
+            version=info.version,
+            content_digest=info.content_digest,
+            known_values=tuple(path for path in has_default if has_default[path]),
+            unknown_values=tuple(path for path in has_default if not has_default[path]),
+            templates_digest=info.fingerprint.templates_digest,
+            code_digest=info.fingerprint.code_digest,
+            cluster_reads=tuple(name for name, is_used in cluster_reads.items() if is_used),
+            asked_apis=self.list_asked_apis(),
+            value_paths=checked.paths,
+            unread_values=checked.unread,
+            repeated_keys=repeated_keys,
+            cluster_queries=info.fingerprint.cluster_queries,
+            value_queries=find_value_queries(self.values),
+            values=fingerprint_values([self.values]),
+            defaults=info.defaults,
+            tells_install_from_upgrade=self.tells_install_from_upgrade(),
+        )
+
+    def digest(self, binary: HelmBinary) -> str:
+        """Return the cache key for rendering these inputs with `binary`."""
+        return digest(
+            "helm-render",
+            binary.version,
+            self.chart.info.content_digest,
+            self.release_name,
+            self.namespace,
+            self.kube_version,
+            self.api_versions,
+            self.known_apis,
+            self.values,
+            self.is_upgrade,
+            self.skips_schema_validation,
+            self.finds_random_values,
+        )
+
+    def list_asked_apis(self) -> tuple[str, ...] | None:
+        """Return the APIs that the chart checks for, or None if it may check for any.
+
+        A value that mentions `Capabilities` may check for any API, because `tpl` can render it.
+        """
+        asked = self.chart.info.asked_apis
+        if asked is None or any("Capabilities" in text for text in find_strings(self.values)):
+            return None
+        return tuple(sorted(asked))
+
+    def select_asked_apis(self, apis: Sequence[str]) -> Sequence[str]:
+        """Return the APIs that the chart may check for. The others can't change its render."""
+        asked = self.list_asked_apis()
+        return apis if asked is None else [api for api in apis if api in asked]
+
+    def tells_install_from_upgrade(self) -> bool:
+        """Return whether the chart or its values read `IsInstall`, `IsUpgrade` or `Revision`."""
+        features = self.chart.info.features
+        return (
+            TemplateFeature.INSTALL_OR_UPGRADE in features
+            or TemplateFeature.RELEASE_REVISION in features
+            or any(map(_INSTALL_OR_UPGRADE.search, find_strings(self.values)))
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ValuesFile:
+    """One layer of values. `repeated_keys` has (file name, path) for each duplicate key."""
+
+    values: dict[str, Any] = field(repr=False)
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+
+
+def make_helm_inputs(
+    config: HelmConfig, chart: Chart, release_name: str, values_files: Sequence[ValuesFile]
+) -> HelmInputs:
+    """Return the inputs. Later values files override earlier ones, and inline values come last."""
+    values: dict[str, Any] = {}
+    for file in values_files:
+        values = merge_values(values, file.values)
+    return HelmInputs(
+        chart=chart,
+        release_name=release_name,
+        namespace=config.namespace,
+        kube_version=config.kube_version,
+        api_versions=tuple(sorted(set(config.api_versions))),
+        values=merge_values(values, config.values),
+        timeout=config.timeout,
+        known_apis=list_built_in_apis(config.kube_version),
+        repeated_keys=tuple(key for file in values_files for key in file.repeated_keys),
+    )
+
+
+def read_values_file(chart: Chart, name: str) -> ValuesFile:
+    """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
+    if chart.root is None:
+        raise AgentRejected(
+            f"cannot read values file {name}: {chart.name} does not come from a repository"
+        )
+    path = safe_join(chart.root, name)
+    if not path.is_file():
+        raise AgentRejected(
+            f"there is no values file {name} in the repository of chart {chart.name}"
+        )
+    if path.stat().st_size > MAX_VALUES_BYTES:
+        raise AgentRejected(f"values file {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
+
+    content = path.read_bytes()
+    if content.startswith(GIT_CRYPT_HEADER):
+        raise NotRenderable(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
+    value = parse_single_map(content, f"values file {name}")
+    check_value_count(value, f"values file {name}")
+    return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
+
+
+def _match_defaults(
+    values: object, defaults: object, path: FieldPath
+) -> Iterator[tuple[str, bool]]:
+    """Yield the path of each value, and whether the chart has a default for it."""
+    if not (isinstance(values, dict) and isinstance(defaults, dict)):
+        return
+    if path and not defaults:
+        return  # an empty default such as `podLabels: {}` accepts any key
+
+    for key, value in values.items():
+        child = (*path, str(key))
+        yield format_path(child), key in defaults
+        yield from _match_defaults(value, defaults.get(key), child)

@@ -1,0 +1,131 @@
+"""Detect the template features that make a render depend on more than the chart and its values.
+
+For example, `{{ randAlphaNum 16 }}` differs in each render, and `lookup` needs a cluster. Detection
+is a text search, so it also reports code that the values disable. A false match of a random
+function costs extra renders, and a missed one shows its random output as a change.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from enum import Enum, auto
+from typing import Any
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.helm.actions import separate_strings
+from foretell.kubernetes.helm.metadata import parse_chart_file
+
+
+class TemplateFeature(Enum):
+    """A group of template functions or built-in objects.
+
+    Attributes:
+        RANDOM: A function whose result varies between renders. Includes those of CLOCK.
+        LOW_ENTROPY: A random function with so few possible results that two renders may be equal
+            by chance, such as `randInt 0 2`. `keys` and `values` count too: without `sortAlpha`,
+            their order is random.
+        CAPABILITIES: `.Capabilities` as a whole, or its `APIVersions` other than to check for an
+            API of Kubernetes itself, which needs no cluster.
+    """
+
+    RANDOM = auto()
+    LOW_ENTROPY = auto()
+    CLOCK = auto()
+    CAPABILITIES = auto()
+    KUBE_VERSION = auto()
+    LOOKUP = auto()
+    RELEASE_REVISION = auto()
+    INSTALL_OR_UPGRADE = auto()
+
+    def is_used_in(self, text: bytes) -> bool:
+        """Return whether the feature's pattern matches anywhere in the text."""
+        return bool(_PATTERNS[self].search(text))
+
+
+_ACTION_START = rb"\{\{[^{}]*(?:(?:\{(?!\{)|\}(?!\}))[^{}]*){0,20}"
+"""Matches from `{{` to a function name in the same `{{ … }}`. Allows single braces in between,
+as in `{{ printf "{%s}" now }}`."""
+_KUBERNETES_APIS = (
+    rb"v1\b|(?:apps|autoscaling|batch|extensions|policy)/|(?:admissionregistration|apiextensions"
+    rb"|authentication|authorization|certificates|coordination|discovery|events|networking|node"
+    rb"|rbac\.authorization|scheduling|storage)\.k8s\.io/"
+)
+_PATTERNS = {
+    TemplateFeature.RANDOM: re.compile(
+        _ACTION_START + rb"\b(?:now|ago|rand\w*|uuidv4|shuffle|genPrivateKey|genCA\w*"
+        rb"|genSelfSigned\w*|genSigned\w*|htpasswd|bcrypt|encryptAES)\b"
+    ),
+    TemplateFeature.LOW_ENTROPY: re.compile(
+        _ACTION_START + rb"(?:\b(?:randInt|shuffle"
+        rb"|rand[A-Z]\w*\s+[1-4])\b"  # a short string, as in `randNumeric 2`
+        rb"|(?<![.$\w])(?:keys|values)\s"  # the function, and not `.keys` or `$keys`
+        rb"(?![^{}]{0,200}\bsortAlpha\b))"
+    ),
+    TemplateFeature.CLOCK: re.compile(_ACTION_START + rb"\b(?:now|ago)\b"),
+    TemplateFeature.CAPABILITIES: re.compile(
+        rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
+        rb"|\.Capabilities\b(?!\.)"
+    ),
+    TemplateFeature.KUBE_VERSION: re.compile(rb"\.KubeVersion\b"),
+    TemplateFeature.LOOKUP: re.compile(_ACTION_START + rb"\blookup\b"),
+    TemplateFeature.RELEASE_REVISION: re.compile(rb"[.\"`]Revision\b"),
+    TemplateFeature.INSTALL_OR_UPGRADE: re.compile(rb"Is(?:Upgrade|Install)\b"),
+}
+_OFTEN_IN_PROSE = frozenset(
+    {TemplateFeature.RANDOM, TemplateFeature.LOW_ENTROPY, TemplateFeature.CLOCK}
+)
+"""These patterns match ordinary words, as in `{{ fail "set these values now" }}`."""
+
+_DOCUMENTATION_SUFFIXES = (".md", "NOTES.txt")
+"""All files except these are searched for template functions, even outside of `templates/`,
+because a chart can render them with `tpl (.Files.Get …)`."""
+_TEMPLATE_FILE = re.compile(r"(?>charts/[^/]++/)*+templates/")
+_DEFAULTS_FILE = re.compile(r"(?>charts/[^/]++/)*+values\.yaml")
+_TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(?: -)?\}\}")
+"""A comment may have words such as `now` and `values`, which would look like functions."""
+
+
+def find_features(
+    name: str, content: bytes, candidates: Iterable[TemplateFeature]
+) -> set[TemplateFeature]:
+    """Return the `candidates` that a file uses. `name` is its path in the chart."""
+    is_plain_crd = "crds/" in name and b"{{" not in content
+    if is_plain_crd or name.endswith(_DOCUMENTATION_SUFFIXES):
+        return set()
+
+    code = _TEMPLATE_COMMENT.sub(b"", content)
+    features = {feature for feature in candidates if feature.is_used_in(code)}
+
+    # Removing prose requires parsing the file, so do it only to confirm a match.
+    if unconfirmed := features & _OFTEN_IN_PROSE:
+        code = _remove_prose(name, content)
+        features -= {feature for feature in unconfirmed if not feature.is_used_in(code)}
+    return features
+
+
+def may_repeat_random_values(name: str, content: bytes) -> bool:
+    """Return whether a file of a chart has a random function with few possible results."""
+    return bool(find_features(name, content, [TemplateFeature.LOW_ENTROPY]))
+
+
+def encode_templates(values: dict[str, Any]) -> bytes:
+    """Return values as a text to search for template functions, which `tpl` can evaluate."""
+    # JSON escapes a line break before `now` as `\nnow`, which would hide the word boundary.
+    return re.sub(rb"\\[nrt]", b" ", json.dumps(values).encode())
+
+
+def is_template(name: str) -> bool:
+    """Return whether Helm itself parses this file of a chart as a template."""
+    return bool(_TEMPLATE_FILE.match(name))
+
+
+def _remove_prose(name: str, content: bytes) -> bytes:
+    """Return a text to search in which strings and comments don't look like function calls."""
+    if is_template(name):
+        return separate_strings(content)
+    if _DEFAULTS_FILE.fullmatch(name):
+        # `.Files` can't read values.yaml, so its YAML comments never reach `tpl`.
+        with suppress(AgentRejected):
+            return encode_templates(parse_chart_file({name: content}, name))
+    return content

@@ -1,0 +1,61 @@
+"""Parse, merge and limit Helm values."""
+
+from typing import Any
+
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.text.yaml import load_documents, load_plain_values
+
+MAX_VALUES_BYTES = 5 * 1024 * 1024
+"""Size limit for a values file. Helm has the same limit for each file of a chart."""
+_MAX_VALUES = 20_000
+
+
+def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, Any]:
+    """Merge maps at any depth.
+
+    Unlike `merge_config`, keep null values: helm must receive them to remove a chart's defaults.
+    Mirrors `mergeMaps` in pkg/cli/values/options.go (Helm 3.19.0).
+
+    >>> merge_values({"image": {"name": "web", "tag": "1"}}, {"image": {"tag": None}})
+    {'image': {'name': 'web', 'tag': None}}
+    """
+    merged = dict(base)
+    for key, value in override.items():
+        existing = merged.get(key)
+        if isinstance(existing, dict) and isinstance(value, dict):
+            merged[key] = merge_values(existing, value)
+        else:
+            merged[key] = value
+    return merged
+
+
+def parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
+    """Parse YAML that is empty or one map. Raises AgentRejected, naming the text as `source`."""
+    try:
+        documents = load_plain_values(text, source=source)
+    except InvalidRequest as error:
+        raise AgentRejected(str(error)) from error
+    value = documents[0].value if documents else {}
+    if not isinstance(value, dict) or len(documents) > 1:
+        raise AgentRejected(f"{source} is invalid: expected one map")
+    return value
+
+
+def check_value_count(values: dict[str, Any], source: str) -> None:
+    """Raise AgentRejected for too many values: merging them would block the worker."""
+    pending: list[Any] = [values]
+    for _ in range(_MAX_VALUES + 1):
+        value = pending.pop()
+        if isinstance(value, dict | list):
+            pending.extend(value.values() if isinstance(value, dict) else value)
+        if not pending:
+            return
+    raise AgentRejected(
+        f"{source} has more than {_MAX_VALUES:,} values: move large data into a file of the chart"
+    )
+
+
+def list_repeated_keys(content: bytes) -> tuple[str, ...]:
+    """Return the path of each duplicate key in a valid values file, such as `image.tag`."""
+    documents = load_documents(content, source="the values")
+    return tuple(key.path for document in documents for key in document.duplicate_keys)
