@@ -1,4 +1,4 @@
-"""The `config` of a job agent of type `helm`, with templates and references resolved."""
+"""The configuration of the `helm` agent, and references to the remote charts that it can name."""
 
 import re
 from dataclasses import dataclass, replace
@@ -82,10 +82,12 @@ CONFIG: Final = ConfigReader(
 
 @dataclass(frozen=True, slots=True)
 class OciChoice:
-    """How to choose in an OCI repository. The defaults are Helm's.
+    """Selects a tag and a layer in an OCI repository. Flux can override Helm's defaults.
 
-    With `is_tag`, a version such as `1.2` isn't a range. `tag_filter` is a regular expression for
-    the tags of a range. Without `media_type`, the first layer counts.
+    Attributes:
+        is_tag: The version is a literal tag, even if it looks like a range, such as `1.2`.
+        tag_filter: A regular expression that limits the tags from which a range chooses.
+        media_type: The type of the layer to download, or "" for the first layer.
     """
 
     is_tag: bool = False
@@ -99,6 +101,7 @@ class ChartReference:
 
     For a chart repository, `url` is the repository's URL and `chart` is the chart's name. For an
     OCI registry, `url` includes the name, as in `oci://ghcr.io/acme/web`, and `chart` is "".
+    `version` is an exact version, a range, a tag, a digest, or "" for the latest version.
     """
 
     url: Url
@@ -107,13 +110,18 @@ class ChartReference:
     choice: OciChoice = OciChoice()
 
     @property
+    def is_oci(self) -> bool:
+        """Whether the chart is in an OCI registry rather than a chart repository."""
+        return not self.chart
+
+    @property
     def name(self) -> str:
         """Return the name for messages, without credentials."""
         version = self.version or "(latest)"
         return f"{self.chart} {version} of {self.url}" if self.chart else f"{self.url} {version}"
 
     def describe(self, version: str, follows: str = "") -> RemoteVersion:
-        """Return the chart at the version that was pulled."""
+        """Describe the pulled `version` for reports. `follows` is the range or tag behind it."""
         url = self.url.add_path(self.chart) if self.chart else self.url
         return RemoteVersion(str(url), version, follows)
 
@@ -132,15 +140,23 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     An http(s) `repoURL` is a chart repository if `chart` is a bare name and the URL doesn't end
     in .git. Otherwise it's a git repository: for example, `chart: ./web` is a directory in it.
     """
-    version, chart, url = config.revision or "", config.chart, config.repository
+    version = config.revision or ""
+    chart = config.chart
+    url = config.repository
+
+    # `chart: oci://ghcr.io/acme/web:1.2.3` needs no `repoURL`, and its tag overrides `revision`.
     registry = parse_url_or_path(chart) if "://" in chart else None
     if isinstance(registry, Url) and registry.scheme == "oci":
         path, *tag = re.split("[:@]", registry.path, maxsplit=1)
-        return ChartReference(replace(registry, path=path), "", "".join(tag) or version)
+        return ChartReference(
+            replace(registry, path=path), chart="", version="".join(tag) or version
+        )
+
     if not isinstance(url, Url):
         return None
     if url.scheme == "oci":
-        return ChartReference(url.add_path(chart), "", version)
+        return ChartReference(url.add_path(chart), chart="", version=version)
+
     is_bare_name = "/" not in chart and not chart.endswith((".tgz", ".tar.gz")) and chart != "."
     if url.scheme in HTTP_SCHEMES and not url.path.endswith(".git") and is_bare_name:
         return ChartReference(url, chart, version)

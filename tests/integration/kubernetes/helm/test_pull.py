@@ -14,8 +14,8 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
-from foretell.kubernetes.helm.pull.credentials import list_named_sources
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
+from foretell.kubernetes.helm.pull.named_sources import list_named_sources
 from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.context import Checkout

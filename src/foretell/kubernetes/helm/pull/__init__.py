@@ -1,6 +1,7 @@
 """Download charts and OCI artifacts (ADR 42). Start with `puller.py`.
 
 Foretell downloads charts itself, so that it controls which hosts it connects to, and where it sends
-credentials. `puller.py` resolves a version and keeps the cache. It reads chart repositories with
-`index.py`, and OCI registries with `oci.py`.
+credentials. `puller.py` resolves a version, with `index.py` for chart repositories and `oci.py` for
+OCI registries, and stores the archive with `archive_cache.py`. `credentials.py` finds the machine's
+credentials, and `named_sources.py` lists the URLs for which a pull request may use them.
 """

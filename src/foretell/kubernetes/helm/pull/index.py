@@ -12,7 +12,7 @@ from foretell.text.yaml import check_key_case, find_entry_lines, load_documents
 
 _ENTRY_FIELDS = ("name", "version", "urls", "digest")
 _LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
-"""What the YAML parser counts as the end of a line."""
+"""The line breaks of the YAML parser, whose line numbers `find_entry_lines` returns."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,8 @@ def read_versions(index: bytes, chart: str) -> dict[str, IndexEntry]:
     """Return a chart's entries by version. Raises AgentRejected if the text isn't an index."""
     entries = _read_section(index, chart) or get_maps(_read_all_charts(index), chart)
     versions: dict[str, IndexEntry] = {}
-    # Helm takes the first entry of a version, after it has dropped those without a name.
+    # Helm drops entries without a name, and then takes the first entry of a version (`loadIndex`
+    # and `Get` in pkg/repo/index.go, Helm 3.19.0). Here, entries without a name only rank last.
     for entry in sorted(entries, key=lambda entry: not entry.get("name")):
         check_key_case(entry, _ENTRY_FIELDS, "its index.yaml")
         url = next(find_strings(entry.get("urls")), "")
@@ -37,9 +38,10 @@ def read_versions(index: bytes, chart: str) -> dict[str, IndexEntry]:
 
 
 def _read_section(index: bytes, chart: str) -> list[dict[str, Any]]:
-    """Build only the chart's own entries, because an index can have 30 MB.
+    """Load only one chart's entries, because an index can have 30 MB. Return [] if that fails.
 
-    A search for the chart's name could also find it inside another chart's description.
+    The YAML parser locates the section, because a text search could also find the chart's name
+    inside another chart's description.
     """
     text = index.decode(errors="replace")
     lines = find_entry_lines(text, ("entries", chart))

@@ -1,5 +1,9 @@
 """Read from an OCI registry.
 
+A tag or digest names a manifest, which lists layers by digest. One layer is the chart's archive.
+Requests start anonymously. On status 401, the client authenticates as the `WWW-Authenticate` header
+specifies, repeats the request once, and keeps the authorization for later requests.
+
 Sources: the OCI Distribution Specification, and Distribution's "Token Authentication".
 """
 
@@ -11,7 +15,7 @@ from dataclasses import replace
 from urllib.parse import urlencode
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, Credentials
+from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, DOCKER_HUB_API, Credentials
 from foretell.system.download import Downloader
 from foretell.system.http import Response
 from foretell.text.nested import find_strings, get_field, get_maps
@@ -46,41 +50,48 @@ class OciRepository:
     ) -> None:
         if not _NAME.fullmatch(url.path):
             raise AgentRejected("expected a URL such as oci://HOST/PATH")
-        host = DOCKER_HUB[0] if url.host in DOCKER_HUB else url.host
+        host = DOCKER_HUB_API if url.host in DOCKER_HUB else url.host
         self._url = Url("https", host, f"/v2{url.path}", url.port)
         self._scope = f"repository:{url.path[1:]}:pull"
-        self._max_layer_bytes, self._find_credentials = (
-            downloader.max_bytes,
-            find_stored_credentials,
-        )
+        self._find_credentials = find_stored_credentials
+        self._max_layer_bytes = downloader.max_bytes
         self._downloader = replace(downloader, max_bytes=_MAX_JSON_BYTES)
 
     async def list_tags(self) -> list[str]:
         """Return all tags, from all pages."""
-        tags, query = list[str](), "?n=1000"
+        tags: list[str] = []
+        query = "?n=1000"
         for _ in range(_MAX_TAG_PAGES):
             response = await self._get(f"tags/list{query}")
-            tags += find_strings(get_field(_parse(response), "tags"))
+            tags += find_strings(get_field(_read_json(response), "tags"))
+            # Take only the query of `Link: </v2/web/tags/list?last=1.2.3>; rel="next"`.
             if not (link := re.search(r"(\?[^>]*)>", response.headers.get("link", ""))):
                 return tags
             query = link[1]
         raise AgentRejected("it has too many tags: name one version")
 
     async def find_layer(self, reference: str, media_type: str) -> str | None:
-        """Return the digest of a layer, by default the first. None if the tag or digest is missing.
+        """Return the digest of the only layer of `media_type`, or of the first layer if that is "".
 
-        A registry may also answer with 404 to hide a private repository. That raises an error.
+        Return None if the tag or digest `reference` doesn't exist.
         """
         response = await self._get(f"manifests/{reference}", _MANIFEST_TYPES)
         if response.status == 404:
+            # A 404 can also hide a private repository. In that case, `list_tags` raises an error.
             if b"MANIFEST_UNKNOWN" not in response.body:
                 await self.list_tags()
             return None
-        layers = get_maps(_parse(response), "layers")
+
+        layers = get_maps(_read_json(response), "layers")
         if DIGEST.fullmatch(reference):
             verify_digest(response.body, reference)
-        digests = [str(x.get("digest")) for x in layers if media_type in ("", x.get("mediaType"))]
-        if not (digests and DIGEST.fullmatch(digests[0])) or (media_type and len(digests) > 1):
+
+        if media_type:
+            candidates = [layer for layer in layers if layer.get("mediaType") == media_type]
+        else:
+            candidates = layers[:1]
+        digests = [str(layer.get("digest")) for layer in candidates]
+        if len(digests) != 1 or not DIGEST.fullmatch(digests[0]):
             raise AgentRejected(f"expected one layer of the type {media_type or 'tar+gzip'}")
         return digests[0]
 
@@ -98,6 +109,7 @@ class OciRepository:
                 raise
             self._url = replace(self._url, scheme="http")
             return await self._get(path, accept)
+
         if response.status == 401 and (challenge := response.headers.get("www-authenticate")):
             authorization = await self._authorize(challenge)
             self._downloader = replace(self._downloader, authorization=authorization)
@@ -105,19 +117,23 @@ class OciRepository:
         return response
 
     async def _authorize(self, challenge: str) -> str:
-        """Return the header that answers the registry's challenge."""
+        """Return the `Authorization` header for a `WWW-Authenticate` challenge, or "" for none."""
         credentials = await self._find_credentials() or Credentials()
         if not challenge.lower().startswith("bearer "):
             return credentials.authorization
+
+        # For example: Bearer realm="https://ghcr.io/token",service="ghcr.io"
         fields = dict(re.findall(r'(\w{1,20})="([^"]*+)"', challenge))
         realm = fields.get("realm", "")
         if not is_secure_url(realm):
             raise AgentRejected("the registry's server for tokens has no https URL")
         query = {"service": fields.get("service", ""), "scope": self._scope}
         url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
+
         downloader = replace(self._downloader, authorization=credentials.authorization)
-        answer = _parse(await downloader.request(url))
-        token = str(get_field(answer, "token") or get_field(answer, "access_token") or "")
+        body = _read_json(await downloader.request(url))
+        token = str(get_field(body, "token") or get_field(body, "access_token") or "")
+        # The token goes into a header, so accept only printable ASCII without spaces.
         return f"Bearer {token}" if re.fullmatch(r"[!-~]+", token) else ""
 
 
@@ -136,8 +152,8 @@ def verify_digest(content: bytes, digest: str) -> bytes:
     return content
 
 
-def _parse(response: Response) -> object:
-    read_body(response)
+def _read_json(response: Response) -> object:
+    read_body(response)  # raises unless the request succeeded
     with suppress(InvalidRequest):
         return response.json()
     raise AgentRejected("the server doesn't answer as a registry does: check the URL")

@@ -1,11 +1,12 @@
-"""Resolve the version of a chart or an OCI artifact, and download it unless it's in the cache."""
+"""Resolve the version of a chart or an OCI artifact, and download it unless it's in the cache.
+
+An exact version such as `1.2.3` needs no request if its archive is on disk. A range such as `^1.2`
+or a tag such as `latest` is resolved once per local run or server plan, and remembered in memory,
+so that both revisions of a comparison get the same chart (ADR 42).
+"""
 
 import asyncio
-import hashlib
-import os
-import time
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -22,15 +23,15 @@ from foretell.errors import (
 )
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
-from foretell.kubernetes.helm.cache import CACHE_TTL, prune_charts
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.helm.pull.archive_cache import find_archive, store_archive
 from foretell.kubernetes.helm.pull.credentials import (
     Credentials,
     find_registry_credentials,
     find_repository_credentials,
-    list_named_sources,
 )
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
+from foretell.kubernetes.helm.pull.named_sources import list_named_sources
 from foretell.kubernetes.helm.pull.oci import (
     DIGEST,
     TAG,
@@ -46,14 +47,16 @@ from foretell.system.cache import CacheLimit
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.download import Downloader
 from foretell.system.network import Network
-from foretell.system.scratch import make_staging_dir
 from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 
+_NO_SUCH_TAG = "the registry has no such version"
 T = TypeVar("T")
 
 
-class _Found(NamedTuple):
+class _ResolvedVersion(NamedTuple):
+    """An exact version or a layer's digest, and a function that downloads its archive."""
+
     version: str
     download: Callable[[], Awaitable[bytes]]
 
@@ -67,10 +70,11 @@ async def pull_chart(
     *,
     is_listed: bool,
 ) -> PulledChart:
-    """Return the archive in the cache. A range is resolved once in a run, or in a server's plan.
+    """Return the archive in the cache.
 
-    Unless the files are trusted, this machine's credentials serve only a repository that
-    `is_listed` in the inventory, or that the revision `base` names.
+    A pull request must not read arbitrary private charts. So this machine's credentials are used
+    only if the planned files are trusted, if the URL `is_listed` in `allowedSources`, or if a file
+    in `base`, the revision before the pull request, names it.
 
     Raises VersionNotFound if the server proves that there is no such version, AgentUnavailable if a
     retry may help, and else AgentRejected.
@@ -82,9 +86,13 @@ async def pull_chart(
             f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
         )
         url = str(reference.url).rstrip("/")
-        uses_credentials = url in named or (not reference.chart and url.rpartition("/")[0] in named)
+        # For `oci://ghcr.io/acme/web`, a HelmRepository names only `oci://ghcr.io/acme`.
+        parent_url, _, _ = url.rpartition("/")
+        uses_credentials = url in named or (reference.is_oci and parent_url in named)
+
     downloader = Downloader(Network.from_settings(tools.settings), MAX_CHART_BYTES)
-    return await _Puller(tools, downloader, reference, plan_id, uses_credentials).pull()
+    puller = _Puller(tools, downloader, reference, plan_id, uses_credentials=uses_credentials)
+    return await puller.pull()
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +118,7 @@ class _Puller:
             raise AgentRejected("it has a variable that only the cluster knows")
         # Helm ignores the tag of `TAG@DIGEST`.
         version = reference.version.rpartition("@")[2]
-        find = self._find_in_repository if reference.chart else self._find_in_registry
+        find = self._find_in_registry if reference.is_oci else self._find_in_repository
 
         async def download_exact() -> bytes:
             return await (await find(version)).download()
@@ -118,11 +126,14 @@ class _Puller:
         if EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version):
             path = await self._download_once(version, download_exact)
             return PulledChart(path, reference.describe(reference.version))
-        found = await find(version)
-        path = await self._download_once(found.version, found.download)
-        return PulledChart(path, reference.describe(found.version, follows=version or "(latest)"))
 
-    async def _find_in_repository(self, version: str) -> _Found:
+        resolved = await find(version)
+        path = await self._download_once(resolved.version, resolved.download)
+        return PulledChart(
+            path, reference.describe(resolved.version, follows=version or "(latest)")
+        )
+
+    async def _find_in_repository(self, version: str) -> _ResolvedVersion:
         url = self.reference.url
         credentials = await self._find_credentials() or Credentials()
         downloader = replace(
@@ -148,34 +159,46 @@ class _Puller:
                 address = parse_url(urljoin(str(url.add_path("")), entry.url).replace(" ", "%20"))
             except (InvalidRequest, ValueError):
                 raise AgentRejected("the index has no http or https URL for it") from None
-            is_own = address.origin == url.origin
-            client = downloader if is_own else replace(downloader, authorization="")
+
+            # An index can point to any host, which must not receive the repository's password.
+            is_same_origin = address.origin == url.origin
+            client = downloader if is_same_origin else replace(downloader, authorization="")
             content = read_body(await client.request(address))
             return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
 
-        return _Found(resolved, download)
+        return _ResolvedVersion(resolved, download)
 
-    async def _find_in_registry(self, version: str) -> _Found:
-        url, choice = self.reference.url, self.reference.choice
-        repository = OciRepository(url, self.downloader, self._find_credentials)
-        is_literal = choice.is_tag or not is_range(version or "*")
+    async def _find_in_registry(self, version: str) -> _ResolvedVersion:
+        choice = self.reference.choice
+        repository = OciRepository(self.reference.url, self.downloader, self._find_credentials)
         tag = version if choice.is_tag else version.replace("+", "_")  # a tag can't have a `+`
-        if is_literal and not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
-            raise VersionNotFound("expected a version, a range, a tag or a digest")
-        layer = None
-        if is_literal or EXACT_VERSION.fullmatch(version):
+
+        if choice.is_tag or not is_range(version or "*"):
+            if not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
+                raise VersionNotFound("expected a version, a range, a tag or a digest")
             layer = await repository.find_layer(tag, choice.media_type)
-        if layer is None and not is_literal:
+            if layer is None:
+                raise VersionNotFound(_NO_SUCH_TAG)
+            # A tag such as `latest` can move, so the layer's digest identifies the version.
+            return _ResolvedVersion(layer, partial(repository.read_layer, layer))
+
+        # An exact version is usually a tag. If not, treat it as a range: `1.2.3` allows `v1.2.3`.
+        layer = None
+        if EXACT_VERSION.fullmatch(version):
+            layer = await repository.find_layer(tag, choice.media_type)
+        if layer is None:
             tags = await self._run_once(self._make_key("?tags"), repository.list_tags)
             tag = await self.tools.isolation.run(_choose_tag, tags, version, choice.tag_filter)
             layer = await repository.find_layer(tag, choice.media_type)
         if layer is None:
-            raise VersionNotFound("the registry has no such version")
-        resolved = layer if is_literal else tag.replace("_", "+")
-        return _Found(resolved, partial(repository.read_layer, layer))
+            raise VersionNotFound(_NO_SUCH_TAG)
+        return _ResolvedVersion(tag.replace("_", "+"), partial(repository.read_layer, layer))
 
     async def _run_once(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
-        """Share a result within a run, also an error. A server retries a temporary one."""
+        """Call `create` once per local run or server plan, and remember its result or its error.
+
+        A server doesn't remember AgentUnavailable, so that its retry makes a new request.
+        """
         is_local = self.tools.settings.is_local
 
         async def try_create() -> T | AgentError:
@@ -192,15 +215,13 @@ class _Puller:
             raise result
         return result
 
-    # Credentials
-
     async def _find_credentials(self) -> Credentials | None:
         url = self.reference.url
         if url.user or url.password:
             return Credentials(url.user, url.password)
         if not self.uses_credentials:
             return None
-        if self.reference.chart:
+        if not self.reference.is_oci:
             return await asyncio.to_thread(find_repository_credentials, url)
         return await self._run_once(
             f"credentials {url.server}", partial(find_registry_credentials, url.server)
@@ -213,52 +234,27 @@ class _Puller:
                 "If it's private, add its repository to allowedSources in the target branch: "
                 "credentials serve only what that branch names"
             )
-        command = f"repo add NAME {url}" if self.reference.chart else f"registry login {url.server}"
+        command = (
+            f"registry login {url.server}" if self.reference.is_oci else f"repo add NAME {url}"
+        )
         return f"Check the URL, or log in with `helm {command} --username USER`"
 
-    # The cache has each archive under its digest, and for each version a file with that digest.
-
-    @property
-    def _cache(self) -> Path:
-        return self.tools.settings.cache_dir / "charts"
-
     def _make_key(self, version: str) -> str:
-        """Return a key that differs with the access, so that nobody gets what another may pull."""
+        """Return a cache key. It covers the credentials, to keep private downloads separate."""
         url = self.reference.url
         access = url.user, url.password, self.uses_credentials
         source = str(url), self.reference.chart, repr(self.reference.choice)
         return digest("chart", source, version, access).partition(":")[2]
 
     async def _download_once(self, version: str, download: Callable[[], Awaitable[bytes]]) -> Path:
-        if path := await asyncio.to_thread(self._find_cached, version):
+        cache = self.tools.settings.cache_dir / "charts"
+        key = self._make_key(version)
+        if path := await asyncio.to_thread(find_archive, cache, key):
             return path
+
         content = await download()
         await CacheLimit.from_settings(self.tools.settings).evict_if_full()
-        return await asyncio.to_thread(self._store, version, content)
-
-    def _find_cached(self, version: str) -> Path | None:
-        """Return a version's archive if it's intact. After a week, the server is asked again."""
-        pointer = self._cache / self._make_key(version)
-        with suppress(OSError, ValueError):
-            if time.time() - pointer.stat().st_mtime < CACHE_TTL.total_seconds():
-                path = self._cache / pointer.read_text()
-                if path.name == _name_archive(path.read_bytes()):
-                    os.utime(path)
-                    return path
-        return None
-
-    def _store(self, version: str, content: bytes) -> Path:
-        path = self._cache / _name_archive(content)
-        with make_staging_dir(self._cache) as staging_dir:
-            for name, data in ((path.name, content), (self._make_key(version), path.name.encode())):
-                (staging_dir / name).write_bytes(data)
-                os.replace(staging_dir / name, self._cache / name)
-        prune_charts(self._cache)
-        return path
-
-
-def _name_archive(content: bytes) -> str:
-    return f"{hashlib.sha256(content).hexdigest()}.tgz"
+        return await asyncio.to_thread(store_archive, cache, key, content)
 
 
 def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
@@ -271,9 +267,14 @@ def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
 
 
 def _choose_version(versions: Collection[str], wanted: str) -> str:
-    """Return the version that Helm chooses. Raises VersionNotFound."""
-    if version := wanted if wanted in versions else find_newest(versions, wanted or "*"):
+    """Return the literal match, or else the newest version in the range. Raises VersionNotFound.
+
+    Mirrors `IndexFile.Get` in pkg/repo/index.go (Helm 3.19.0).
+    """
+    version = wanted if wanted in versions else find_newest(versions, wanted or "*")
+    if version:
         return version
+
     newest = find_newest(versions, "*")
     hint = f". The newest is {newest}" if newest else ""
     raise VersionNotFound(f"the repository has no such {'version' if versions else 'chart'}{hint}")

@@ -1,0 +1,38 @@
+"""List the URLs that a checkout's manifests mention.
+
+A pull request may use this machine's credentials for the repositories that its base branch already
+names (ADR 42). Each URL in the result grants access, so incomplete URLs must be left out.
+"""
+
+import re
+from pathlib import Path
+
+from foretell.system.tree import join_without_links, list_entries
+
+_SOURCE_FILE = re.compile(r".*\.(?:ya?ml|json|gotmpl|jsonnet|libsonnet)")
+_SOURCE_URL = re.compile(
+    rb"(?:(?P<scheme>oci://|https?://)"
+    rb"""|\b(?:repoURL|url)["']?: *+["']?+(?!\w++://))"""  # `repoURL: ghcr.io/acme`
+    rb"(?P<address>[\w.:/~+-]++)"
+    # The end of a YAML or JSON value, a query, a digest, or an escaped line break.
+    rb"""(?P<end>["']?+(?:[ \t]*+(?:[\r\n#,\]})]|\Z)|[?@]|\\n))?"""
+)
+_CI_FILE = re.compile(r"(?:^|/)\.(?:git(?:hub|lab|ea)|forgejo|circleci|buildkite|woodpecker)\b")
+"""A workflow names registries to log in or to push, and deploys no chart that a plan pulls."""
+
+
+def list_named_sources(root: Path) -> frozenset[str]:
+    """Return the URLs in a checkout's manifests, without trailing slashes."""
+    urls = set()
+    for name in filter(_SOURCE_FILE.fullmatch, list_entries(root, "")):
+        path = join_without_links(root, name)
+        if path is None or not path.is_file() or _CI_FILE.search(name):
+            continue
+
+        for match in _SOURCE_URL.finditer(path.read_bytes()):
+            # In `oci://ghcr.io/$TEAM`, the match stops at `$` and would name the whole registry.
+            if match["end"] is None:
+                continue
+            scheme = match["scheme"] or b"oci://"  # Argo CD and helmfile can omit it
+            urls.add((scheme + match["address"]).decode().rstrip("/"))
+    return frozenset(urls)
