@@ -33,7 +33,7 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.helm.fingerprint import is_data_file
+from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.files import HEAD, RepositoryFiles
 from foretell.model.diagnostic import make_suggestion
 from foretell.model.evidence import SourceUse

@@ -28,7 +28,7 @@ from foretell.discovery.suggestions import AppEntry, declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.helm.fingerprint import is_data_file
+from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, is_within
 from foretell.model.diagnostic import AssumptionKind, make_suggestion

@@ -1,4 +1,8 @@
-"""The entries of `.Capabilities.APIVersions` that a cluster has, and `helm template` lacks."""
+"""List the entries of `.Capabilities.APIVersions` that Kubernetes has, and that a chart checks for.
+
+Without a cluster, `helm template` lacks entries with a kind, such as `batch/v1/CronJob`. A chart
+that checks for one would render differently, so Foretell passes them with `--api-versions`.
+"""
 
 import re
 from collections.abc import Iterable
@@ -32,24 +36,28 @@ _BUILT_IN = (
     (34, "resource.k8s.io/v1", "DeviceClass ResourceClaim ResourceClaimTemplate"),
     (34, "storage.k8s.io/v1", "VolumeAttributesClass"),
 )
-"""The stable kinds that charts deploy, and the first minor version of Kubernetes that has each."""
+"""(first minor version of Kubernetes, API, kinds) for the stable kinds. 0 means any version."""
 _CAPABILITIES = re.compile(
-    rb'Capabilities(?<!\wCapabilities)(?!\.(?:KubeVersion|HelmVersion)\b)(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
+    rb"Capabilities(?<!\wCapabilities)"  # not `allowedCapabilities`
+    rb"(?!\.(?:KubeVersion|HelmVersion)\b)"
+    rb'(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
 )
 
 
 def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
-    """Return entries such as `policy/v1` and `policy/v1/PodDisruptionBudget`."""
+    """Return entries such as `batch/v1` and `batch/v1/Job`: all of them, if there is no version."""
     minor = read_minor_version(kube_version or "")
     served = [(api, kinds) for first, api, kinds in _BUILT_IN if minor is None or first <= minor]
-    names = (f"{api}/{kind}" for api, kinds in served for kind in kinds.split())
-    return (*dict(served), *names)
+    unique_apis = dict.fromkeys(api for api, _ in served)
+    with_kinds = (f"{api}/{kind}" for api, kinds in served for kind in kinds.split())
+    return (*unique_apis, *with_kinds)
 
 
 def list_asked_apis(texts: Iterable[bytes]) -> frozenset[str] | None:
-    """Return the APIs that templates ask for by name, or None if they may read others too."""
+    """Return the APIs that templates check for by name, or None if they may check for any."""
     names = set()
     for text in texts:
         if b"{{" in text:
             names.update(_CAPABILITIES.findall(text))
+    # A use without a literal name, such as `.Capabilities.APIVersions.Has $api`, captures b"".
     return None if b"" in names else frozenset(map(bytes.decode, names))

@@ -46,8 +46,8 @@ class Chart:
 class ChartLoader:
     """Opens the charts of a checkout.
 
-    `pulls_dependencies` is false on a Foretell server. Otherwise, the author of a pull request
-    could make the server connect to any host by adding a dependency to Chart.yaml.
+    The author of a pull request can name any host as a dependency in Chart.yaml. So on a server,
+    `pulls_dependencies` must be false unless `pull` restricts the hosts that it connects to.
     """
 
     checkouts: CheckoutProvider

@@ -3,7 +3,7 @@
 import re
 import signal
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -34,6 +34,8 @@ GO_MEMORY_ENV = {"GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10), "GOGC": "400"}
 RENDER_TIMEOUT = timedelta(seconds=60)
 _NETWORK_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
+_MAX_ERROR_LENGTH = 1500
+_MAX_VERSION_OUTPUT_BYTES = 65_536
 _DEBUG_HINT = "Use --debug flag to render out invalid YAML"
 """Removed from helm's errors, because users of Foretell can't pass that option."""
 _UNKNOWN_ANCHOR = re.compile(r"unknown anchor '[\w-]*' referenced")
@@ -51,7 +53,7 @@ class HelmBinary:
 
     @property
     def is_version_3(self) -> bool:
-        """Return whether it is Helm 3, which has options that Helm 4 dropped."""
+        """Whether it is Helm 3 rather than Helm 4 or newer."""
         return self.version.startswith("3.")
 
 
@@ -63,11 +65,14 @@ async def get_helm(tools: AgentTools) -> HelmBinary:
 
 async def inspect_helm(path: Path) -> HelmBinary:
     """Return helm with its version. Raises ToolUnusable if it doesn't run or is too old."""
-    limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
+    limits = Limits(
+        timedelta(seconds=20), MAX_MEMORY_BYTES, _MAX_VERSION_OUTPUT_BYTES, network=False
+    )
     try:
         completed = await run([str(path), "version", "--template", "{{.Version}}"], limits=limits)
     except ProcessError as error:
         raise ToolUnusable(f"cannot run helm at {path}: {error.message}") from error
+
     version = _VERSION.match(completed.stdout.decode("utf-8", "replace").strip())
     if completed.returncode != 0 or version is None:
         raise ToolUnusable(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
@@ -96,18 +101,18 @@ class HelmClient:
         Raises MachineFailure, or AgentRejected if helm prints too much. The error doesn't include
         helm's output, which may contain secrets.
         """
-        has_network = self.network is not None
         limits = Limits(
             self.timeout,
             MAX_MEMORY_BYTES,
             MAX_OUTPUT_BYTES,
-            has_network,
+            network=self.network is not None,
             stop_signal=signal.SIGKILL,  # helm has nothing to clean up
         )
         argv = [str(self.binary.path), *arguments]
         run_process = run if self.network is None else self.network.run
         env = _make_environment(self.directory)
         stdin = stdin or self.credentials
+
         try:
             return await run_process(argv, limits=limits, cwd=self.directory, env=env, stdin=stdin)
         except Unavailable as error:
@@ -150,17 +155,18 @@ def _make_environment(directory: Path) -> Mapping[str, str]:
     }
 
 
-def format_helm_error(
-    completed: CompletedProcess, paths: Mapping[Path, str] | Sequence[Path] = ()
-) -> str:
+def format_helm_error(completed: CompletedProcess, paths: Mapping[Path, str] | None = None) -> str:
     """Return helm's error output, shortened and without credentials.
 
-    Removes the local `paths` from the text. If `paths` is a mapping, replaces each path with the
-    name that it maps to.
+    `paths` maps local paths to the names to show instead. The name "" makes the paths below a
+    directory relative to it.
     """
     text = completed.stderr.decode("utf-8", "replace").replace(_DEBUG_HINT, "")
     text = _UNKNOWN_ANCHOR.sub("unknown anchor: quote the value that starts with *", text)
-    names = paths if isinstance(paths, Mapping) else dict.fromkeys(paths, "")
-    for path, name in sorted(names.items(), key=lambda item: -len(str(item[0]))):
-        text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
-    return tail(text, 1500)
+
+    # Replace the longest path first, because a chart's path starts with that of its repository.
+    names = {str(path): name for path, name in (paths or {}).items()}
+    for path in sorted(names, key=len, reverse=True):
+        name = names[path]
+        text = text.replace(f"{path}/", f"{name}/" if name else "").replace(path, name or ".")
+    return tail(text, _MAX_ERROR_LENGTH)

@@ -14,7 +14,7 @@ _SCHEMA_ERROR = "values don't meet the specifications of the schema"
 
 @dataclass(frozen=True, slots=True)
 class TemplateFailure:
-    """What helm's message reveals about a failure.
+    """The details in an error message of helm.
 
     Attributes:
         lines: The templates that it names, the outermost first, each with a line number. An error

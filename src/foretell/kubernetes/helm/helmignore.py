@@ -1,4 +1,8 @@
-"""List the files that Helm loads from a chart's directory, without those in `.helmignore`."""
+"""List the files that Helm loads from a chart's directory, without those in `.helmignore`.
+
+Mirrors `parseRule` and `Ignore` in pkg/ignore/rules.go (Helm 3.19.0). The patterns are those of
+Go's `filepath.Match`, which this module translates to regular expressions.
+"""
 
 import os
 import re
@@ -11,11 +15,15 @@ from foretell.text.patterns import make_matcher
 
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
+"""Helm always ignores hidden files in `templates/`."""
 _GLOB_TOKEN = re.compile(r"\\.|\[(?>\\.|[^\]\\])*+\]?|\*\*|.")
+"""Matches an escaped character, a `[…]` class (possibly unclosed), `**`, or one character."""
 _CLASS_MEMBER = re.compile(r"\\(.)|([^-^])")
-"""In Go's patterns, `[\\w]` has only the letter w."""
-_SPACES = "".join(x for x in map(chr, range(0x3001)) if x.isspace() and x not in "\x1c\x1d\x1e\x1f")
-"""What Go strips from a line. Python also counts four control characters as spaces."""
+"""Matches a literal character in a class: an escaped one, or any except `-` and `^`."""
+_LAST_UNICODE_SPACE = 0x3000
+_PYTHON_SPACES = set(filter(str.isspace, map(chr, range(_LAST_UNICODE_SPACE + 1))))
+_GO_SPACES = "".join(_PYTHON_SPACES - set("\x1c\x1d\x1e\x1f"))
+"""The characters that Go's `strings.TrimSpace` removes."""
 _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 
@@ -63,7 +71,7 @@ def list_chart_files(chart: Path) -> Iterator[str]:
 
 def make_ignore_check(helmignore: bytes) -> Callable[[str], bool]:
     """Return a predicate for whether Helm skips a file of the chart, or a directory above it."""
-    patterns = list(_parse_patterns(helmignore, ""))
+    patterns = list(_parse_patterns(helmignore, chart_name=""))
 
     def is_ignored(file: str) -> bool:
         name = os.fsencode(file).decode(errors="replace")
@@ -80,9 +88,10 @@ def make_ignore_check(helmignore: bytes) -> Callable[[str], bool]:
 def _parse_patterns(content: bytes, chart_name: str) -> Iterator[_Pattern]:
     lines = content.decode("utf-8-sig", "replace").split("\n")
     for number, line in enumerate([*lines, _DEFAULT_PATTERN], start=1):
-        line = line.strip(_SPACES)
+        line = line.strip(_GO_SPACES)
         if not line or line.startswith("#"):
             continue
+
         glob = line.removeprefix("!").removesuffix("/")
         try:
             tokens = map(_translate_token, _GLOB_TOKEN.findall(glob.removeprefix("/")))
@@ -92,13 +101,25 @@ def _parse_patterns(content: bytes, chart_name: str) -> Iterator[_Pattern]:
                 f"line {number} of {HELMIGNORE} in chart {chart_name} is invalid: "
                 "write a pattern such as `docs/*.md`, without `**`"
             ) from error
-        yield _Pattern(matches_name, line.startswith("!"), line.endswith("/"), "/" in glob)
+        yield _Pattern(
+            matches_name,
+            is_negated=line.startswith("!"),
+            only_matches_directories=line.endswith("/"),
+            matches_whole_path="/" in glob,
+        )
 
 
 def _translate_token(token: str) -> str:
     """Return the regex for a wildcard, a `[…]` or a character. Raises ValueError if invalid."""
     if token in ("**", "[]", "\\"):
         raise ValueError(f"Helm rejects {token}")
-    if token.startswith("[") and token.endswith("]"):
-        return f"[{_CLASS_MEMBER.sub(lambda item: re.escape(item[1] or item[2]), token[1:-1])}]"
-    return token if token.startswith("[") else _WILDCARDS.get(token, re.escape(token[-1]))
+    if token in _WILDCARDS:
+        return _WILDCARDS[token]
+    if not token.startswith("["):
+        return re.escape(token.removeprefix("\\"))
+    if not token.endswith("]"):
+        return token  # an unclosed class, which `make_matcher` rejects
+
+    # Escape the members anew, because in Go's patterns `[\w]` contains only the letter w.
+    members = _CLASS_MEMBER.sub(lambda member: re.escape(member[1] or member[2]), token[1:-1])
+    return f"[{members}]"

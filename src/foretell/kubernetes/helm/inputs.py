@@ -1,54 +1,73 @@
-"""Find the files that the objects of a chart depend on."""
+"""Find the repository files that a chart depends on, so that a plan can skip an unchanged chart.
+
+The functions record each path in a `Reads` object. `reads.add` returns the resolved path, relative
+to the repository's root, or None if the path leads out of the repository.
+"""
 
 import posixpath
-from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.fingerprint import find_unused_data_files
+from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check
 from foretell.kubernetes.helm.metadata import METADATA_FILES, read_dependencies
 from foretell.kubernetes.inputs import InputFinder, Inputs, read_input
 from foretell.system.reads import Reads
 
 
+@dataclass(frozen=True, slots=True)
+class _ChartScan:
+    has_remote_dependencies: bool
+    unused_data_files: frozenset[str]
+
+
 async def find_chart_inputs(finder: InputFinder, root: Path, path: str) -> Inputs:
     """Return the inputs of the chart at `path`.
 
-    A file that looks like values, and that no template seems to read, is only watched. Its change
-    renders the chart again, but isn't shown by that render.
+    A file such as `values-prod.yaml`, which no template seems to read, is only `watched`: an edit
+    renders the chart again, but that render doesn't count as showing the edit's effect.
     """
-    inputs, (is_local, unused) = await finder.run(root, _add_chart, path)
+    inputs, scan = await finder.run(root, _record_chart, path)
     return replace(
-        inputs, paths=inputs.paths - unused, watched=unused, has_remote_charts=not is_local
+        inputs,
+        paths=inputs.paths - scan.unused_data_files,
+        watched=scan.unused_data_files,
+        has_remote_charts=scan.has_remote_dependencies,
     )
 
 
-def _add_chart(reads: Reads, path: str) -> tuple[bool, frozenset[str]]:
-    """Record the files of a chart and of its local dependencies.
-
-    Return whether it has no other dependencies, and the data files that no template seems to read.
-    """
-    pending, directories, is_local = [path], set[str](), True
-    unused = set[str]()
+def _record_chart(reads: Reads, path: str) -> _ChartScan:
+    """Record the files of a chart and of its `file://` dependencies."""
+    pending = [path]
+    visited: set[str] = set()
+    unused: set[str] = set()
+    has_remote_dependencies = False
     while pending:
         directory = reads.add(pending.pop())
-        if directory is None or directory in directories:
+        if directory is None or directory in visited:
             continue
-        directories.add(directory)
+        visited.add(directory)
+
         try:
-            unused |= _find_unused_files(reads, _add_files(reads, directory))
-            locations = list(_list_dependency_locations(reads, directory))
+            paths = _record_files(reads, directory)
+            files = {name: read_input(reads.root, file) for name, file in paths.items()}
+            unused.update(paths[name] for name in find_unused_data_files(files))
+            dependencies = read_dependencies(_read_metadata(reads, directory))
         except AgentRejected:
+            # With an invalid Chart.yaml or .helmignore, assume that every file is an input.
             reads.add_possible_inputs(directory)
             continue
-        pending += (posixpath.join(directory, item) for item in locations if item is not None)
-        is_local = is_local and None not in locations
-    return is_local, frozenset(unused)
+
+        for dependency in dependencies:
+            if isinstance(dependency.location, Path):
+                pending.append(posixpath.join(directory, dependency.location))
+            else:
+                has_remote_dependencies = True
+    return _ChartScan(has_remote_dependencies, frozenset(unused))
 
 
-def _add_files(reads: Reads, directory: str) -> dict[str, str]:
+def _record_files(reads: Reads, directory: str) -> dict[str, str]:
     """Record each file that Helm loads. Return their paths by their names in the chart."""
     loaded = {}
     files = {
@@ -56,23 +75,16 @@ def _add_files(reads: Reads, directory: str) -> dict[str, str]:
     }
     ignore_file = reads.add(posixpath.join(directory, HELMIGNORE))
     is_ignored = make_ignore_check(read_input(reads.root, ignore_file) if ignore_file else b"")
+
     for name, path in files.items():
         if (reads.root / path).is_symlink():
-            reads.add_possible_inputs(path)
+            reads.add_possible_inputs(path)  # Helm follows it, and it may lead to a directory
         elif name == "." or not is_ignored(name):  # "." is a packed chart
             reads.add(path)
             loaded[name] = path
     return loaded
 
 
-def _find_unused_files(reads: Reads, paths: Mapping[str, str]) -> set[str]:
-    files = {name: read_input(reads.root, path) for name, path in paths.items()}
-    return {paths[name] for name in find_unused_data_files(files)}
-
-
-def _list_dependency_locations(reads: Reads, directory: str) -> Iterator[str | None]:
-    """Yield the `file://` path of each dependency, or None if it has none."""
+def _read_metadata(reads: Reads, directory: str) -> dict[str, bytes]:
     paths = {name: reads.add(posixpath.join(directory, name)) for name in METADATA_FILES}
-    metadata = {name: read_input(reads.root, path) for name, path in paths.items() if path}
-    for dependency in read_dependencies(metadata):
-        yield str(dependency.location) if isinstance(dependency.location, Path) else None
+    return {name: read_input(reads.root, path) for name, path in paths.items() if path}

@@ -1,10 +1,11 @@
 """Find out whether a chart's output depends on the random order in which `keys` lists a map.
 
 Go prefers some orders, so even many renders are often equal by chance. Instead, two copies of the
-chart sort the keys, one up and one down. If the order matters, their renders differ.
+chart sort the keys, one ascending and one descending: `keys .Values.env` becomes
+`keys .Values.env | sortAlpha`. If the order matters, their renders differ.
 
 The order of `values` is random too, but can't be sorted. So the copies fail if they call it, which
-many charts do only with unusual settings.
+many charts do only with unusual settings. `render.py` then falls back to repeated renders.
 """
 
 import gzip
@@ -24,7 +25,7 @@ _ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
 def pack_with_sorted_keys(chart: Path) -> list[bytes]:
     """Return the copies as packed charts, without schemas. `read_chart` must have accepted it.
 
-    Return nothing if the chart has other calls with few possible results, such as `randInt`, or
+    Return [] if the chart has other calls with few possible results, such as `randInt`, or
     calls that can't be edited, such as those in a text for `tpl`.
     """
     files = read_loaded_files(chart)
@@ -34,6 +35,7 @@ def pack_with_sorted_keys(chart: Path) -> list[bytes]:
             if not is_template(name) or _has_other_calls(name, content):
                 return []
             templates[name] = content
+
     edits = []
     for order in _ORDERS:
         commands = {b"keys": order, b"values": b"toString | fail"}
@@ -45,6 +47,7 @@ def pack_with_sorted_keys(chart: Path) -> list[bytes]:
 
 def _has_other_calls(name: str, template: bytes) -> bool:
     """Return whether a template has a call with few results that `extend_calls` doesn't reach."""
+    # A call that is piped into `sortAlpha` no longer counts as random, so only the others remain.
     marked = extend_calls(template, dict.fromkeys((b"keys", b"values"), b"sortAlpha"))
     return may_repeat_random_values(name, marked)
 
@@ -53,6 +56,8 @@ def _pack(files: Mapping[str, bytes]) -> bytes:
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w") as archive:
         for name, content in files.items():
+            # The first render has validated the values. Only a file next to a Chart.yaml is a
+            # schema: a template may read another file of that name.
             is_schema = (
                 name.endswith(SCHEMA_FILE) and name.replace(SCHEMA_FILE, "Chart.yaml") in files
             )

@@ -1,4 +1,13 @@
-"""Compare a live release, which has secrets, with a render, which has placeholders."""
+"""Make a live release, which contains real secrets, comparable with a render, which doesn't.
+
+A chart is untrusted, so it's rendered with a *placeholder* string for each secret reference in its
+values. `mask_live_secrets` puts the same placeholders into the live objects.
+
+A field that is derived from a secret, such as a `checksum/password` annotation, still differs. If
+the secrets are unchanged (`has_same_secrets`), the caller renders again with other placeholders
+(`swap_placeholders`), and changes them back in the output (`restore_placeholders`). The fields that
+then differ between the two renders are the derived ones.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -23,35 +32,40 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     try:
         proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
     except InvalidRequest:
-        proposed = {}  # invalid YAML is reported later, when the sides are compared
+        proposed = {}  # invalid YAML is reported later, when the objects are compared
+
+    def find_proposed(manifest: dict[str, Any]) -> dict[str, Any] | None:
+        return proposed.get(_get_kind_and_name(manifest))
+
     objects = [
-        mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), placeholders)
-        for value in _parse_objects(live)
+        mask_deployed_secrets(manifest, find_proposed(manifest), placeholders)
+        for manifest in _parse_objects(live)
     ]
+
     # Replace differing Secret values on the live side only. If they were also masked in the render,
     # the chart's author could put a guessed password in the chart, and see if it gets masked.
-    differing_values = dict.fromkeys(
-        text
-        for value in objects
-        for key, text in _get_string_data(value).items()
-        if text != _get_string_data(proposed.get(_get_kind_and_name(value), {})).get(key)
-    )
-    replacements = {
-        text: f"live-secret-{number}" for number, text in enumerate(differing_values, 1)
+    replacements: dict[str, str] = {}
+    for manifest in objects:
+        proposed_data = _get_string_data(find_proposed(manifest) or {})
+        for key, text in _get_string_data(manifest).items():
+            if text != proposed_data.get(key):
+                replacements.setdefault(text, f"live-secret-{len(replacements) + 1}")
+    live_secrets = {
+        name: MaskedSecret(text, other_placeholder="") for text, name in replacements.items()
     }
-    live_secrets = {name: MaskedSecret(text, "") for text, name in replacements.items()}
 
     def mask(value: dict[str, Any]) -> Any:
         if string_data := _get_string_data(value):
             masked = {key: replacements.get(text, text) for key, text in string_data.items()}
             return {**value, "stringData": masked}
-        return mask_deployed_secrets(value, proposed.get(_get_kind_and_name(value)), live_secrets)
+        # Another object may repeat a Secret's value, for example in an environment variable.
+        return mask_deployed_secrets(value, find_proposed(value), live_secrets)
 
     return "\n---\n".join(dump(mask(value)) for value in objects)
 
 
 def has_same_secrets(live: Any, proposed: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
-    """Return whether the live release was deployed with the same secrets as the proposed side.
+    """Return whether the live release was deployed with the secrets of the proposed values.
 
     The `live` values contain the real secrets, and the `proposed` values contain placeholders.
     Return False if `proposed` has no placeholders.
@@ -97,7 +111,7 @@ def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]
     try:
         text = "\n---\n".join(map(dump, _parse_objects(templates)))
     except InvalidRequest:
-        return rendered  # invalid YAML is reported later, when the sides are compared
+        return rendered  # invalid YAML is reported later, when the objects are compared
     for placeholder, secret in placeholders.items():
         text = text.replace(secret.other_placeholder, placeholder)
     return text
@@ -122,10 +136,12 @@ def _get_string_data(value: Mapping[str, Any]) -> dict[str, str]:
 
 def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
     """Move a Secret's text values from `data` to `stringData`. Other objects are unchanged."""
-    data, string_data = value.get("data"), value.get("stringData") or {}
+    data = value.get("data")
+    string_data = value.get("stringData") or {}
     is_secret = value.get("kind") == "Secret"
     if not (is_secret and isinstance(data, dict) and isinstance(string_data, dict)):
         return value
+
     text_or_none = {key: _decode_base64_text(item) for key, item in data.items()}
     decoded = {key: item for key, item in text_or_none.items() if item is not None}
     binary = {key: item for key, item in data.items() if key not in decoded}

@@ -11,8 +11,9 @@ from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.helm.apis import list_built_in_apis
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
+from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.fingerprint import find_value_queries, fingerprint_values
+from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.unread_values import check_values
 from foretell.kubernetes.helm.values import (

@@ -1,4 +1,8 @@
-"""Decide whether rules get the whole change of a chart, if its diff doesn't tell (ADR 30)."""
+"""Detect a change whose full effect is missing from the input of the policy rules (ADR 30).
+
+A chart can render a *deployer*, such as an Argo CD Application or a Flux HelmRelease, which deploys
+further objects. Unless the plan renders those too, the caller marks the rules' input as incomplete.
+"""
 
 import re
 
@@ -12,10 +16,12 @@ _GITOPS_TYPE = re.compile(
 
 
 def changes_a_deployer(result: KindResult) -> bool:
-    """Return whether a Flux or Argo CD object changes."""
-    variants = result.unmasked.variants if result.unmasked else ()
+    """Return whether a deployer or a Flux source changes, other than by being deleted."""
+    changes = list(result.resources)
+    if result.unmasked:
+        changes.extend(variant.change for variant in result.unmasked.variants)
     return any(
         change.action not in (Action.NO_OP, Action.DELETE)
         and _GITOPS_TYPE.fullmatch(f"{change.api_version} {change.kind}")
-        for change in (*result.resources, *(variant.change for variant in variants))
+        for change in changes
     )

@@ -28,12 +28,14 @@ def has_external_reference(schema: bytes) -> bool:
             if key == "$schema" and not value.startswith(_BUILT_IN_DIALECTS):
                 references.append(value)
 
+    # The hook sees every object, with its duplicate keys. Parse leniently, because a schema that
+    # only Python rejects would pass as safe: `int`, for example, refuses very long numbers.
     decoder = json.JSONDecoder(object_pairs_hook=collect, parse_int=float, strict=False)
     try:
         # Like Helm 3, ignore what follows the first value.
         decoder.raw_decode(schema.decode("utf-8-sig", "replace").lstrip())
     except RecursionError:
-        return True
+        return True  # too deeply nested to check
     except ValueError:
         return False  # helm refuses the schema before it follows a reference
     return bool(references)

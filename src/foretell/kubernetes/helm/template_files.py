@@ -27,7 +27,9 @@ def find_template_files(text: str, chart: Chart, directory: str) -> TemplateFile
             continue
         match document.value:
             case {"kind": str(kind), "metadata": {"name": str(name)}}:
-                path = f"{directory}/{comment.removeprefix(_SOURCE_COMMENT).partition('/')[2]}"
+                # In `# Source: web/templates/a.yaml`, `web` is the chart's name, not its directory.
+                _, _, path_in_chart = comment.removeprefix(_SOURCE_COMMENT).partition("/")
+                path = f"{directory}/{path_in_chart}"
                 if safe_join(chart.root, path).is_file():
                     files[kind, name] = path
             case _:

@@ -1,25 +1,26 @@
 """Find the templates of a chart that depend on some given values.
 
-A plan doesn't know the values that CI passes with `--set`. That is harmless where a template only
+A plan lacks the values that CI passes with `--set`. That is harmless where a template only
 prints such a value, but not where the value decides what else is rendered:
 
     image: web:{{ .Values.image.tag }}        prints it: an edit elsewhere shows in the diff
     {{ if eq .Values.stage "prod" }}          passes it on: an edit below may not show
 
-This reads the templates' text, together with the helpers that they include.
+A value is *passed on* if it reaches a condition, a variable, a helper or a function that builds
+YAML. The analysis searches the text of each template and of the helpers that it includes.
+Throughout, `paths` are the values to look for, and `name` is a template's path in the chart.
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.releases import ValueDependency
+from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
-from foretell.kubernetes.helm.fingerprint import ACTION, remove_comments
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.model.digest import digest
-from foretell.text.paths import find_reachable
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 _PASSES_ON = re.compile(
@@ -27,6 +28,7 @@ _PASSES_ON = re.compile(
     rb"|\.Files\b|\$\w++ *+:?="
 )
 _CONTROLS = re.compile(rb"(?<![.$\w])(?:if|with|range|ternary)\b|\$\w++ *+:?=")
+"""Matches an action that branches or assigns a variable."""
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 _DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
@@ -48,15 +50,22 @@ class _Use:
         return bool(_PASSES_ON.search(self.action))
 
 
+def find_value_dependencies(
+    chart: Chart, paths: Sequence[ValuePath]
+) -> tuple[ValueDependency, ...]:
+    """Read a chart's files, and return the templates that depend on one of the values."""
+    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependencies(paths))
+
+
 class ChartTemplates:
     """The templates of a chart. `files` has the chart's files by their path in it."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = files
-        # What a template can name in a string: a helper for `include`, or a file for `tpl`.
+        # A string in a template can name a file for `tpl`, or a helper for `include`.
         self._includable = {name: text for name, text in files.items() if b"{{" in text}
         for text in files.values():
-            _, *parts = _DEFINITION.split(text)
+            _, *parts = _DEFINITION.split(text)  # names and bodies alternate
             for name, body in zip(parts[::2], parts[1::2], strict=True):
                 self._includable[name.decode(errors="replace")] = body
 
@@ -73,6 +82,8 @@ class ChartTemplates:
             if not uses:
                 continue
 
+            # Hash the code in which an edit may not show in the diff. That is the whole template
+            # if a value is passed on, and otherwise only the actions that print the values.
             passed_on = [use for use in uses if use.passes_on]
             affected = code if passed_on else b"".join(use.action for use in uses)
             if any(b".Files" in use.action for use in uses):
@@ -89,6 +100,22 @@ class ChartTemplates:
             )
         return dependencies
 
+    def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
+        """Return the values that one line of a template reads, also through a helper."""
+        text = b"".join(self._files.get(name, b"").split(b"\n")[line - 1 : line])
+        uses = _find_uses(self._add_included(text), name, paths)
+        return {path for use in uses for path in use.paths}
+
+    def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
+        """Return the values that can affect other lines of a template than those that read them."""
+        code = self._expand(name)
+        # A value that is printed on a line of its own is a part of the YAML's structure.
+        # The suffix is removed because `ACTION` doesn't match the closing braces.
+        lines = {line.strip().removesuffix(b"}}") for line in code.splitlines()}
+
+        uses = self._find_all_uses(code, name, paths)
+        return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
+
     def _find_subchart_switches(self, paths: Sequence[ValuePath]) -> frozenset[ValuePath]:
         """Return those of the values that are the `condition` of a dependency."""
         definition = self._files.get("Chart.yaml", b"") + self._files.get("requirements.yaml", b"")
@@ -100,25 +127,14 @@ class ChartTemplates:
         names = [name for name in sorted(self._files) if not _STANDARD_FILE.search(name)]
         return b"\0".join(self._files[name] for name in names)
 
-    def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
-        """Return the values that one line of a template reads, also through a helper."""
-        text = b"".join(self._files.get(name, b"").split(b"\n")[line - 1 : line])
-        uses = _find_uses(self._add_included(text), name, paths)
-        return {path for use in uses for path in use.paths}
-
-    def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
-        """Return the values that can affect other lines of a template than those that read them."""
-        code = self._expand(name)
-        # A value that is printed on a line of its own is a part of the YAML's structure.
-        lines = {line.strip().removesuffix(b"}}") for line in code.splitlines()}
-
-        uses = self._find_all_uses(code, name, paths)
-        return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
-
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the direct uses, and the conditions that get a value as a helper's output."""
         uses = _find_uses(code, name, paths)
-        for action in set(ACTION.findall(code)) if uses else ():
+        if not uses:
+            return []
+
+        # In `{{ if include "web.stage" . }}`, the value that the helper prints is a condition.
+        for action in set(ACTION.findall(code)):
             if not (b"include" in action and _CONTROLS.search(action)):
                 continue
             indirect = _find_uses(self._add_included(action), name, paths)
@@ -131,20 +147,16 @@ class ChartTemplates:
         return remove_comments(self._add_included(self._files.get(name, b"")))
 
     def _add_included(self, text: bytes) -> bytes:
-        def list_included(name: str) -> Iterable[str]:
-            strings = _STRING.findall(self._includable.get(name, text))
-            names = (string.decode(errors="replace") for string in strings)
-            return (other for other in names if other in self._includable)
-
-        included = sorted(find_reachable("", list_included) - {""})
-        return b"\n".join([text, *(self._includable[name] for name in included)])
-
-
-def find_value_dependencies(
-    chart: Chart, paths: Sequence[ValuePath]
-) -> tuple[ValueDependency, ...]:
-    """Read a chart's files, and return the templates that depend on one of the values."""
-    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependencies(paths))
+        """Append each helper and file whose name is a string in `text`, recursively."""
+        included: set[str] = set()
+        pending = [text]
+        while pending:
+            for string in _STRING.findall(pending.pop()):
+                name = string.decode(errors="replace")
+                if name in self._includable and name not in included:
+                    included.add(name)
+                    pending.append(self._includable[name])
+        return b"\n".join([text, *(self._includable[name] for name in sorted(included))])
 
 
 def list_subcharts(template: str) -> list[str]:
@@ -159,6 +171,7 @@ def _find_uses(code: bytes, template: str, paths: Sequence[ValuePath]) -> list[_
         read = set[ValuePath]()
         for reference in _REFERENCE.findall(action):
             keys = tuple(reference.decode().split(".")[1:])
+            # In `charts/db/`, `.Values.port` is the user's `db.port`. All charts share `global`.
             if keys[:1] != ("global",):
                 keys = (*subcharts, *keys)
             # Reading a map reads all values in it, and `--set a=…` can set a list or a map too.

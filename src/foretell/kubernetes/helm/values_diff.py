@@ -1,4 +1,4 @@
-"""Compare the Helm values of two sides, for the result of the kind `values`."""
+"""Diff the current and proposed Helm values of a release, with secrets masked."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -20,10 +20,11 @@ Values = Mapping[str, Any]
 
 @dataclass(frozen=True, repr=False)
 class ComparedValues:
-    """The values of a release on both sides, and the data needed to mask them.
+    """The values of a release in both revisions, and the data needed to mask them.
 
     Attributes:
-        manifests: The rendered objects of each side.
+        current: None if the release doesn't exist in that revision. Likewise for `proposed`.
+        manifests: The rendered objects of each revision.
         related: Other values that may contain secrets, such as the defaults of dependencies.
         placeholders: The strings that the chart got in place of secret references.
         outside_git: The values that don't come from git, or None if that is unknown.
@@ -38,7 +39,7 @@ class ComparedValues:
 
 
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
-    """Compare the values of both sides, and mask those that the release uses as secrets."""
+    """Compare the values of both revisions, and mask those that the release uses as secrets."""
     secrets = Secrets(names, values.placeholders)
     secrets.set_inputs([values.current, values.proposed], values.outside_git)
     for manifest in values.manifests:
@@ -49,27 +50,35 @@ def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: 
 
 
 def compare_values(
-    current: Mapping[str, Any] | None,
-    proposed: Mapping[str, Any] | None,
+    current: Values | None,
+    proposed: Values | None,
     secrets: Secrets,
     hmac_key: Key,
 ) -> KindResult:
-    """Compare the values of both sides as canonical YAML.
+    """Compare the values of both revisions as canonical YAML.
 
     Secrets are masked, so the diff shows only whether they changed. The content hash is an HMAC,
     because it covers the unmasked values.
     """
-    for side in (current, proposed):
-        secrets.collect(side)
+    # Collect from both before masking either: a secret of one revision may appear in the other.
+    secrets.collect(current)
+    secrets.collect(proposed)
     old = secrets.mask_manifest(current)
-    new = annotate_changes(secrets, current, proposed, old, secrets.mask_manifest(proposed))
-    before, after = _dump_values(old), _dump_values(new)
+    new = annotate_changes(
+        secrets, current, proposed, masked_old=old, masked_new=secrets.mask_manifest(proposed)
+    )
+
+    old_text = _dump_values(old)
+    new_text = _dump_values(new)
     fields = find_field_changes(Writer().locate(old), Writer().locate(new)) if old and new else ()
-    diff = diff_texts(before, after, names=("values (current)", "values (proposed)"), fields=fields)
+    diff = diff_texts(
+        old_text, new_text, names=("values (current)", "values (proposed)"), fields=fields
+    )
+
     return KindResult(
         kind=VALUES,
-        current=before,
-        proposed=after,
+        current=old_text,
+        proposed=new_text,
         has_changes=_dump_values(current) != _dump_values(proposed),
         content_hash=digest_with_key(SCHEME, hmac_key.secret, proposed),
         plan_key_id=hmac_key.id,
@@ -85,5 +94,5 @@ def compare_values(
     )
 
 
-def _dump_values(values: Mapping[str, Any] | None) -> str:
+def _dump_values(values: Values | None) -> str:
     return "" if values is None else dump(values)

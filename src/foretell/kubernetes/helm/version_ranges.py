@@ -1,7 +1,12 @@
-"""Check whether a version is in a range, as Helm does: https://github.com/Masterminds/semver."""
+"""Check whether a version is in a range, as Helm does.
+
+In `>=1.2 <2 || ^3`, `||` separates alternatives, and all conditions of one alternative must hold.
+Follows the ranges of constraints.go in Masterminds/semver 3.4.0, the library of Helm 3.19.0.
+"""
 
 import re
 from collections.abc import Iterable
+from typing import NamedTuple
 
 EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?", re.ASCII)
 _VERSION = re.compile(
@@ -12,8 +17,18 @@ _VERSION = re.compile(
 _CONDITION = re.compile(rf"(?P<operator>[<>!]?=|=[<>]|~>|[<>~^]?){_VERSION.pattern}", re.ASCII)
 _HYPHEN_RANGE = re.compile(r"(?<![^ ,])([^ ,]+) - ")
 _SPACE_AFTER_OPERATOR = re.compile(r"(?<=[<>=~^]) ")
+_OPERATOR_ALIASES = {"": "=", "=<": "<=", "=>": ">="}
+_ALL_NUMBERS = 3
+"""A complete version has a major, a minor and a patch number."""
 
-_SortKey = tuple[list[int], bool, list[tuple[bool, int, str]]]
+
+class _SortKey(NamedTuple):
+    """Has the order of Semantic Versioning: 1.0.0-2 < 1.0.0-10 < 1.0.0-a < 1.0.0."""
+
+    numbers: list[int]
+    is_release: bool
+    prerelease: list[tuple[bool, int | str]]
+    """(is text, value) for each identifier, so that numbers sort before text."""
 
 
 def is_in_range(version: str, version_range: str) -> bool:
@@ -34,14 +49,14 @@ def is_range(text: str) -> bool:
 
 def find_newest(versions: Iterable[str], version_range: str) -> str | None:
     """Return the highest version that the range allows."""
-    allowed = (_VERSION.fullmatch(item) for item in versions if is_in_range(item, version_range))
+    allowed = (_VERSION.fullmatch(text) for text in versions if is_in_range(text, version_range))
     newest = max(filter(None, allowed), key=_make_sort_key, default=None)
     return newest[0] if newest else None
 
 
 def _parse_conditions(text: str) -> list[re.Match[str]]:
-    """Return nothing if one of the conditions is invalid."""
-    text = _HYPHEN_RANGE.sub(r">=\1 <=", " ".join(text.split()))
+    """Return the `_CONDITION` matches of one alternative, or [] if any condition is invalid."""
+    text = _HYPHEN_RANGE.sub(r">=\1 <=", " ".join(text.split()))  # `1 - 2` is `>=1 <=2`
     words = _SPACE_AFTER_OPERATOR.sub("", text).replace(",", " ").split()
     conditions = [match for word in words if (match := _CONDITION.fullmatch(word))]
     return conditions if len(conditions) == len(words) else []
@@ -50,35 +65,42 @@ def _parse_conditions(text: str) -> list[re.Match[str]]:
 def _meets_all_conditions(version: re.Match[str], text: str) -> bool:
     if not (conditions := _parse_conditions(text)):
         return False
+    # A range must opt in to prereleases: `>=1.0.0-0` allows 2.0.0-rc1, but `>=1.0.0` doesn't.
     if version["prerelease"] and not any(condition["prerelease"] for condition in conditions):
         return False
     return all(_meets_condition(version, condition) for condition in conditions)
 
 
 def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
-    actual, bound = _make_sort_key(version), _make_sort_key(condition)
+    actual = _make_sort_key(version)
+    bound = _make_sort_key(condition)
     numbers = _list_numbers(condition)
 
-    def is_in_series(count: int) -> bool:
-        """Return whether the version is at least `bound`, with the same first `count` numbers."""
-        return actual >= bound and actual[0][: len(numbers[:count])] == numbers[:count]
+    def is_in_series(prefix: list[int]) -> bool:
+        return actual >= bound and actual.numbers[: len(prefix)] == prefix
 
     # An incomplete version, such as 1.2 or 1.2.x, equals all versions that start with it.
-    is_equal = actual == bound if len(numbers) == 3 else is_in_series(3)
-    # With `^`, the numbers up to and including the first nonzero number must match:
-    # ^1.2.3 requires 1.x, and ^0.2.3 requires 0.2.x.
-    caret_count = next((count for count, number in enumerate(numbers, 1) if number), 3)
-    results = {
-        ("", "="): is_equal and condition["build"] in (None, version["build"]),
-        ("!=",): not is_equal,
-        ("<",): actual < bound,
-        ("<=", "=<"): actual < bound or is_equal,
-        (">",): actual > bound and not is_equal,
-        (">=", "=>"): actual >= bound,
-        ("~", "~>"): is_in_series(2 if numbers != [0, 0, 0] else 0),  # Helm: ~0.0.0 is >=0.0.0
-        ("^",): is_in_series(caret_count),
+    is_equal = actual == bound if len(numbers) == _ALL_NUMBERS else is_in_series(numbers)
+
+    operator = condition["operator"]
+    if operator in ("~", "~>"):
+        # ~1.2.3 requires 1.2.x. As an exception, ~0.0.0 means >=0.0.0.
+        return actual >= bound if numbers == [0, 0, 0] else is_in_series(numbers[:2])
+    if operator == "^":
+        # The numbers up to and including the first nonzero number must match:
+        # ^1.2.3 requires 1.x, and ^0.2.3 requires 0.2.x.
+        length = next((count for count, number in enumerate(numbers, 1) if number), _ALL_NUMBERS)
+        return is_in_series(numbers[:length])
+
+    comparisons = {
+        "=": is_equal and condition["build"] in (None, version["build"]),
+        "!=": not is_equal,
+        "<": actual < bound,
+        "<=": actual < bound or is_equal,
+        ">": actual > bound and not is_equal,
+        ">=": actual >= bound,
     }
-    return any(is_met for names, is_met in results.items() if condition["operator"] in names)
+    return comparisons[_OPERATOR_ALIASES.get(operator, operator)]
 
 
 def _list_numbers(version: re.Match[str]) -> list[int]:
@@ -87,7 +109,9 @@ def _list_numbers(version: re.Match[str]) -> list[int]:
 
 
 def _make_sort_key(version: re.Match[str]) -> _SortKey:
-    """Return a key with the order of Semantic Versioning: 1.0.0-2 < 1.0.0-10 < 1.0.0-a < 1.0.0."""
-    parts = version["prerelease"].split(".") if version["prerelease"] else []
-    prerelease = [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
-    return [*_list_numbers(version), 0, 0, 0][:3], not prerelease, prerelease
+    identifiers = version["prerelease"].split(".") if version["prerelease"] else []
+    return _SortKey(
+        numbers=[*_list_numbers(version), 0, 0, 0][:_ALL_NUMBERS],
+        is_release=not identifiers,
+        prerelease=[(False, int(text)) if text.isdigit() else (True, text) for text in identifiers],
+    )

@@ -20,8 +20,8 @@ from typing import Any
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.helm.failures import TemplateFailure
-from foretell.kubernetes.helm.fingerprint import is_data_file
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.value_reads import ValuePath

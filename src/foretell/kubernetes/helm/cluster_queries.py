@@ -1,0 +1,64 @@
+"""Find the `{{ … }}` actions that query the cluster with `lookup` or `.Capabilities`.
+
+A plan renders without a cluster, so the diff may not show the effect of a new query.
+`has_new_queries` in diff/releases.py compares the queries of two revisions to detect that.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from foretell.kubernetes.helm.actions import ACTION
+from foretell.model.digest import digest
+from foretell.text.nested import find_strings
+
+_QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
+_DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
+_HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
+
+
+def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Iterator[str]:
+    """Yield each action that queries the cluster or calls one of `helpers`, in normalized form.
+
+    >>> list(find_queries(b'{{- if  lookup "v1" "Secret" "shop" "db" }}'))
+    ['if lookup "v1" "Secret" "shop" "db"']
+    """
+
+    def has_query(code: bytes) -> bool:
+        return bool(_QUERY.search(code) or helpers.intersection(_HELPER_CALL.findall(code)))
+
+    # The test for braces is much faster than the patterns, which matters for megabytes of CRDs.
+    if b"{{" not in content or not has_query(content):
+        return
+    for action in ACTION.findall(content):
+        code = action.strip(b"{- \t\r\n")
+        if has_query(code) and not code.startswith(b"/*"):
+            yield " ".join(code.decode(errors="replace").split())
+
+
+def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a digest of each query in the strings of values, which `tpl` would run."""
+    templates = (text.encode(errors="replace") for text in find_strings(values) if "{{" in text)
+    return tuple(digest("query", query) for text in templates for query in find_queries(text))
+
+
+def find_querying_helpers(files: Mapping[str, bytes]) -> frozenset[bytes]:
+    """Return the names of the `define` blocks that query the cluster, directly or indirectly."""
+    pending = []
+    callers = defaultdict[bytes, list[bytes]](list)
+    for content in (content for path, content in files.items() if "templates/" in path):
+        # Names and bodies alternate. A body extends to the next `define`.
+        _, *parts = _DEFINITION.split(content)
+        for name, body in zip(parts[::2], parts[1::2], strict=True):
+            if any(find_queries(body)):
+                pending.append(name)
+            for called in _HELPER_CALL.findall(body):
+                callers[called].append(name)
+
+    helpers = set()
+    while pending:
+        name = pending.pop()
+        helpers.add(name)
+        pending += callers.pop(name, ())
+    return frozenset(helpers)

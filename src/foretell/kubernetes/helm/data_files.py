@@ -1,0 +1,43 @@
+"""Find the YAML and JSON files in a chart that no template reads, such as `values-prod.yaml`."""
+
+import re
+from collections.abc import Mapping
+
+_DATA_FILE = re.compile(
+    r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
+    r".*\.(?:ya?ml|json)"
+)
+_GLOB_OF_TOP_DIRECTORY = re.compile(rb"""Files\.Glob\s++["`]\*""")
+
+
+def is_data_file(path: str) -> bool:
+    """Return whether a path in a chart is YAML or JSON that Helm only offers to the templates."""
+    return bool(_DATA_FILE.fullmatch(path))
+
+
+def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
+    """Return the data files of a chart that its templates don't seem to read.
+
+    Such a file is usually for `helm --values`. To read a file, a chart has to use `.Files`, and
+    mention the file in a template or in its default values.
+    """
+    candidates = {path for path in files if is_data_file(path)}
+    if not candidates:
+        return set()
+
+    readers = (path for path in files if "templates/" in path or path == "values.yaml")
+    text = b"\n".join(files[path] for path in readers)
+    if b"Files" not in text:
+        return candidates
+    return {path for path in candidates if not _is_mentioned(path, text)}
+
+
+def _is_mentioned(path: str, text: bytes) -> bool:
+    # The top directory is enough, because `printf "config/%s.yaml"` can build the rest of a path.
+    first_name, slash, _ = path.partition("/")
+    prefix = (first_name + slash).encode(errors="replace")
+    if any(delimiter + prefix in text for delimiter in (b'"', b"`", b"'", b" ")):
+        return True
+
+    # `.Files.Glob "*.json"` reads files next to Chart.yaml without naming them.
+    return not slash and bool(_GLOB_OF_TOP_DIRECTORY.search(text))
