@@ -98,7 +98,9 @@ def _copy_with_dependencies(
     for dependency in missing:
         if archive_path := pulled.get(dependency):
             charts.mkdir(exist_ok=True)
-            shutil.copyfile(archive_path, charts / f"{dependency.name}-{archive_path.name}")
+            # The name is untrusted: `../../x` must not lead out of `charts/`.
+            safe_name = dependency.name.replace("/", "-")
+            shutil.copyfile(archive_path, charts / f"{safe_name}-{archive_path.name}")
         else:
             local_charts.add(find_local_chart(chart, root, dependency))
 

@@ -348,3 +348,17 @@ def test_a_packed_dependency_does_not_count_for_a_shorter_name(tmp_path: Path) -
     (tmp_path / "charts").mkdir()
     (tmp_path / "charts/redis-cluster-1.0.0-rc.1.tgz").write_bytes(pack(CHART))
     assert [entry.name for entry in read_chart(tmp_path).missing_dependencies] == ["redis"]
+
+
+@pytest.mark.parametrize("name", ["../../../../outside", "team/redis"])
+def test_a_pulled_dependency_stays_in_charts_whatever_its_name(tmp_path: Path, name: str) -> None:
+    chart, archive = tmp_path / "web", tmp_path / "pulled.tgz"
+    chart.mkdir()
+    entry = {"name": name, "repository": REPOSITORY}
+    (chart / "Chart.yaml").write_text(json.dumps({"dependencies": [entry]}))
+    tarfile.open(archive, "w:gz").close()
+    pulled = dict.fromkeys(read_chart(chart).dependencies, archive)
+
+    copy, _ = add_dependencies(chart, tmp_path, tmp_path / "cache", pulled)
+
+    assert [path.parent for path in tmp_path.rglob("*-pulled.tgz")] == [copy / "charts"]
