@@ -7,9 +7,10 @@ names (ADR 42). Each URL in the result grants access, so incomplete URLs must be
 import re
 from pathlib import Path
 
+from foretell.model.file_formats import is_renderer_code
 from foretell.system.tree import join_without_links, list_entries
 
-_SOURCE_FILE = re.compile(r".*\.(?:ya?ml|json|gotmpl|jsonnet|libsonnet)")
+_MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 _SOURCE_URL = re.compile(
     rb"(?:(?P<scheme>oci://|https?://)"
     rb"""|\b(?:repoURL|url)["']?: *+["']?+(?!\w++://))"""  # `repoURL: ghcr.io/acme`
@@ -24,7 +25,9 @@ _CI_FILE = re.compile(r"(?:^|/)\.(?:git(?:hub|lab|ea)|forgejo|circleci|buildkite
 def list_named_sources(root: Path) -> frozenset[str]:
     """Return the URLs in a checkout's manifests, without trailing slashes."""
     urls = set()
-    for name in filter(_SOURCE_FILE.fullmatch, list_entries(root, "")):
+    for name in list_entries(root, ""):
+        if not (name.endswith(_MANIFEST_SUFFIXES) or is_renderer_code(name)):
+            continue
         path = join_without_links(root, name)
         if path is None or not path.is_file() or _CI_FILE.search(name):
             continue
