@@ -708,3 +708,12 @@ async def test_the_planned_revision_does_not_count_as_a_change(harness: ArgoCdHa
     _, application = (await harness.plan(template)).results
     (change,) = application.resources
     assert [field.path for field in change.fields] == ["spec.revisionHistoryLimit"]
+
+
+async def test_an_error_condition_has_no_secret_parameter(harness: ArgoCdHarness) -> None:
+    helm = {"parameters": [{"name": "db.password", "value": "canary-8f3k2"}]}
+    template = await deploy(harness, chart(), source={"helm": helm})
+    harness.argocd.faults.conditions["-plan-"] = ("ComparisonError", "cannot use canary-8f3k2 here")
+
+    with pytest.raises(AgentRejected, match=r"cannot use \*\*\* here"):
+        await harness.plan(template)

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
-from foretell.errors import InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff
 from foretell.kubernetes.argocd.deployer import make_application_rules
@@ -210,22 +210,25 @@ class ApplicationPlanner:
         try:
             return await self._renderer.render(target.server, query)
         except InvalidRequest as error:
-            secret_names = get_name_patterns(target.context.compare)
-            message = await self._tools.isolation.run(
-                mask_quoted_secrets,
-                prefix_with_source(error.message, sources),
-                _list_parameters(target),
-                secret_names,
-            )
-            # Argo CD quotes the failed command, as in `helm template . --set salt=pepper`.
-            message = await self._tools.isolation.run(
-                mask_live_only_values,
-                message,
-                list_tool_options(target.live_sources),
-                list_tool_options(target.desired.sources),
-                json.dumps(target.desired.document),
-            )
-            raise InvalidRequest(message) from None
+            message = prefix_with_source(error.message, sources)
+            raise InvalidRequest(await self._mask_parameters(target, message)) from None
+        except AgentRejected as error:  # it may quote a condition in the Application's status
+            message = await self._mask_parameters(target, error.message)
+            raise AgentRejected(message, reason=error.reason) from None
+
+    async def _mask_parameters(self, target: ApplicationTarget, message: str) -> str:
+        """Argo CD's errors quote the failed command, as in `helm template . --set salt=pepper`."""
+        secret_names = get_name_patterns(target.context.compare)
+        message = await self._tools.isolation.run(
+            mask_quoted_secrets, message, _list_parameters(target), secret_names
+        )
+        return await self._tools.isolation.run(
+            mask_live_only_values,
+            message,
+            live=list_tool_options(target.live_sources),
+            desired=list_tool_options(target.desired.sources),
+            public_text=json.dumps(target.desired.document),
+        )
 
     async def _compare_manifests(
         self, target: ApplicationTarget, renders: _Renders, proposed_query: ManifestQuery | None
