@@ -64,8 +64,13 @@ def _may_hide_change(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders
     if not all(isinstance(value, str) for value in old + new):
         # Other types are replaced as a whole in both revisions, even if only one of them varies.
         # That would hide an edit from `hostNetwork: false` to a random boolean.
-        both_rendered_twice = len(base) == len(head) == 2
-        return both_rendered_twice and _varies_at(base, path) != _varies_at(head, path)
+        if len(base) < 2 or len(head) < 2:
+            return False
+        return (
+            _varies_at(base, path) != _varies_at(head, path)
+            or _has_fixed_item(old, missing_from=new)
+            or _has_fixed_item(new, missing_from=old)
+        )
 
     if is_secret_manifest(base[0]):
         try:
@@ -87,6 +92,16 @@ def _varies_at(renders: _ObjectRenders, path: FieldPath) -> bool:
     if isinstance(first, dict) and isinstance(second, dict) and first.keys() != second.keys():
         return True
     return not is_equal(get_at(first, path[-1:]), get_at(second, path[-1:]))
+
+
+def _has_fixed_item(values: Sequence[object], *, missing_from: Sequence[object]) -> bool:
+    """Return whether a list of random length always has an item that the other revision lacks."""
+
+    def encode_items(value: object) -> set[str]:
+        return set(map(repr, value)) if isinstance(value, list) else set()
+
+    first, second = map(encode_items, values)
+    return bool((first & second).difference(*map(encode_items, missing_from)))
 
 
 def _has_fixed_text(texts: Sequence[str], *, missing_from: Sequence[str]) -> bool:

@@ -54,3 +54,13 @@ def test_rules_get_a_variant_that_moves_to_another_namespace() -> None:
     )
 
     assert list_specs(compare(GOOD, GOOD, options)) == [{"hostNetwork": True}]
+
+
+@pytest.mark.parametrize(("item", "has_changes"), [("safe", False), ("unsafe", None)])
+def test_a_list_of_random_length_hides_no_edit(item: str, has_changes: bool | None) -> None:
+    options = CompareOptions(
+        current_second_render=POD % "{args: [safe, kqwh]}",
+        proposed_second_render=POD % f"{{args: [{item}, pxmt]}}",
+    )
+    comparison = compare(POD % "{args: [safe]}", POD % f"{{args: [{item}]}}", options)
+    assert comparison.has_changes is has_changes
